@@ -23,7 +23,7 @@ pub mod key;
 pub mod keys;
 pub mod log_levels;
 mod memory;
-pub mod network;
+pub(crate) mod network;
 pub(crate) mod oauth;
 pub mod properties;
 pub(crate) mod safeguards;

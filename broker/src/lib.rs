@@ -6,10 +6,10 @@
 pub mod api;
 mod cluster;
 pub mod config;
-pub mod error;
+mod error;
 mod link;
 pub mod machine;
-pub mod metrics;
+mod metrics;
 mod network;
 mod node;
 mod partition;

@@ -280,7 +280,7 @@ impl Metrics {
 }
 
 /// Observes a duration in seconds.
-pub fn observe(histogram: &Histogram, duration: Duration) {
+pub(crate) fn observe(histogram: &Histogram, duration: Duration) {
     histogram.observe(duration.as_secs_f64());
 }
 

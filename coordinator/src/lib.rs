@@ -4,16 +4,16 @@
 //! `planner` computes replica moves. These three do no I/O; `shell` connects them to Raft, gRPC and the `store`.
 
 mod assignor;
-pub mod error;
+mod error;
 pub mod metrics;
 pub mod planner;
 pub mod registry;
 pub mod session;
-pub mod settings;
+mod settings;
 pub mod shell;
 pub mod store;
 mod timing;
-pub mod token;
+mod token;
 
 pub use error::CoordinatorError;
 pub use metrics::CoordinatorMetrics;

@@ -117,18 +117,18 @@ pub(crate) struct Silence {
 
 impl Silence {
     /// How long to wait next; `None` once the silence has lasted for `limit`. A stall counts as one pause, so pauses are short.
-    pub fn next_pause(&mut self, limit: Duration, election_timeout: Duration) -> Option<Duration> {
+    pub(crate) fn next_pause(&mut self, limit: Duration, election_timeout: Duration) -> Option<Duration> {
         self.pause = limit.saturating_sub(self.listened).min(election_timeout / 4);
         Some(self.pause).filter(|pause| !pause.is_zero())
     }
 
     /// The last pause has ended after `elapsed`.
-    pub fn waited(&mut self, elapsed: Duration) {
+    pub(crate) fn waited(&mut self, elapsed: Duration) {
         self.listened += elapsed.min(self.pause);
     }
 
     /// The silence was last broken so long `ago`.
-    pub fn heard(&mut self, ago: Duration) {
+    pub(crate) fn heard(&mut self, ago: Duration) {
         self.listened = self.listened.min(ago);
     }
 }

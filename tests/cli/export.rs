@@ -93,7 +93,7 @@ fn an_export_that_is_killed_again_and_again_has_each_record_once() {
 }
 
 /// The group's offset of t-0 and the text beside it.
-pub fn stored(conn: &mut Conn) -> (i64, StrBytes) {
+pub(crate) fn stored(conn: &mut Conn) -> (i64, StrBytes) {
     let topic = OffsetFetchRequestTopics::default().with_name(topic_name("t")).with_partition_indexes(vec![0]);
     let group = OffsetFetchRequestGroup::default().with_group_id(group_id("load")).with_topics(Some(vec![topic]));
     let answer = conn.call(8, &OffsetFetchRequest::default().with_groups(vec![group]));
@@ -101,7 +101,7 @@ pub fn stored(conn: &mut Conn) -> (i64, StrBytes) {
     (partition.committed_offset, partition.metadata.clone().unwrap())
 }
 
-pub fn store(conn: &mut Conn, offset: i64, metadata: StrBytes) {
+pub(crate) fn store(conn: &mut Conn, offset: i64, metadata: StrBytes) {
     let partition = OffsetCommitRequestPartition::default()
         .with_partition_index(0)
         .with_committed_offset(offset)

@@ -13,26 +13,26 @@ use thalweg_schema_registry::client::{Client, Definition, Options};
 use thalweg_tests::registry::until_served;
 use thalweg_tests::{Cli, Node};
 
-pub struct Topic {
+pub(crate) struct Topic {
     pub node: Node,
     pub cli: Cli,
 }
 
 impl Topic {
-    pub fn new() -> Topic {
+    pub(crate) fn new() -> Topic {
         let node = Node::start_with_registry(&[]);
         let cli = Cli::at(node.addr());
         cli.ok("topic create t -p 1");
         Topic { node, cli }
     }
 
-    pub fn register(&self, subject: &str, format: Format, text: &str) -> i32 {
+    pub(crate) fn register(&self, subject: &str, format: Format, text: &str) -> i32 {
         let client = Client::new(&self.node.registry_url(), Options::default()).unwrap();
         let definition = Definition::new(format, text, Vec::new());
         tokio::runtime::Runtime::new().unwrap().block_on(client.register(subject, &definition, false)).unwrap()
     }
 
-    pub fn produce(&self, records: &[[Option<Vec<u8>>; 2]]) {
+    pub(crate) fn produce(&self, records: &[[Option<Vec<u8>>; 2]]) {
         let line = |record: &[Option<Vec<u8>>; 2]| {
             let [key, value] = record.each_ref().map(|bytes| bytes.as_ref().map(|bytes| STANDARD.encode(bytes)));
             json!({ "key_base64": key, "payload": null, "payload_base64": value }).to_string() + "\n"
@@ -47,17 +47,17 @@ impl Topic {
         format!("export t -G {name} --dir {} {words}", self.cli.home().join(name).display()).trim_end().to_owned()
     }
 
-    pub fn decode(&self, name: &str, words: &str) -> String {
+    pub(crate) fn decode(&self, name: &str, words: &str) -> String {
         self.export(name, &format!("--decode --schema-registry {} {words}", self.node.registry_url()))
     }
 }
 
-pub fn framed(id: i32, payload: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn framed(id: i32, payload: &[u8]) -> Option<Vec<u8>> {
     Some([&[0], &id.to_be_bytes()[..], payload].concat())
 }
 
 /// A top-level column of the files in `paths`, as the parquet crate prints its cells.
-pub fn column(paths: &str, name: &str) -> Vec<String> {
+pub(crate) fn column(paths: &str, name: &str) -> Vec<String> {
     let rows = paths.lines().flat_map(|path| {
         let file = SerializedFileReader::new(File::open(path).unwrap()).unwrap();
         file.get_row_iter(None).unwrap().map(Result::unwrap).collect::<Vec<_>>()

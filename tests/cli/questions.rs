@@ -7,7 +7,7 @@ use thalweg_tests::node::binary;
 use thalweg_tests::{Cli, Node, tethered};
 
 /// Runs a line of bash on a new terminal. Returns its exit code and the screen.
-pub fn on_terminal(node: &Node, cli: &Cli, line: &str, answer: &dyn Fn() -> &'static str) -> (i32, String) {
+pub(crate) fn on_terminal(node: &Node, cli: &Cli, line: &str, answer: &dyn Fn() -> &'static str) -> (i32, String) {
     let mut command = tethered("script");
     command.args(["-qec", &format!("{line}; exit $?"), "/dev/null"]).env_clear().env("SHELL", "/bin/bash");
     command.env("HOME", cli.home()).env("THALWEG_BROKERS", node.addr()).env("thalweg", binary());

@@ -78,7 +78,7 @@ fn first_behind_a_relay() -> (Cluster, Vec<String>, Relay) {
     (cluster, addrs, relay)
 }
 
-pub fn create_led_by_first(conn: &mut Conn, name: &str, min_isr: &str) {
+pub(crate) fn create_led_by_first(conn: &mut Conn, name: &str, min_isr: &str) {
     let config = CreatableTopicConfig::default().with_name(text("min.insync.replicas")).with_value(Some(text(min_isr)));
     let topic = CreatableTopic::default()
         .with_name(topic_name(name))

@@ -17,7 +17,7 @@ pub mod log;
 pub mod messages;
 pub mod netns;
 pub mod node;
-pub mod numbers;
+mod numbers;
 pub mod old_formats;
 pub mod page;
 pub mod process;

@@ -11,7 +11,7 @@ use thalweg_tests::node::free_addr;
 use thalweg_tests::{Batch, Cli, Cluster, Conn, ErrorCode, Node, until, until_some};
 
 /// `None`: the node hangs up.
-pub fn served(addr: &str) -> Option<Conn> {
+pub(crate) fn served(addr: &str) -> Option<Conn> {
     served_as(addr, "application")
 }
 

@@ -14,7 +14,7 @@ use thalweg_tests::calls::{append, create_topic, delete_topic, produce, produce_
 use thalweg_tests::{Cli, Node, tethered, until};
 
 /// A data directory on a tmpfs. `None` in the outer process, which runs the test again in a user and mount namespace.
-pub fn small_disk(mebibytes: u32) -> Option<PathBuf> {
+pub(crate) fn small_disk(mebibytes: u32) -> Option<PathBuf> {
     if let Some(dir) = env::var_os(MOUNT_POINT) {
         return Some(dir.into());
     }
@@ -38,7 +38,7 @@ pub fn small_disk(mebibytes: u32) -> Option<PathBuf> {
     None
 }
 
-pub fn fill(dir: &Path) {
+pub(crate) fn fill(dir: &Path) {
     let mut file = File::options().create(true).append(true).open(dir.join(FILLER)).unwrap();
     let chunk = vec![1; 1 << 20];
     while file.write_all(&chunk).is_ok() {}
@@ -118,4 +118,4 @@ fn a_disk_that_fills_during_cleaning_loses_nothing_and_cleaning_resumes() {
 }
 
 const MOUNT_POINT: &str = "THALWEG_TEST_MOUNT_POINT";
-pub const FILLER: &str = "filler";
+pub(crate) const FILLER: &str = "filler";

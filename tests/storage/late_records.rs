@@ -6,10 +6,10 @@ use thalweg_tests::calls::{append, list_offset};
 use thalweg_tests::link::{Pair, Site};
 use thalweg_tests::{Batch, Cli, Cluster, Node, Record, until};
 
-pub const DAY_MS: i64 = 86_400_000;
+pub(crate) const DAY_MS: i64 = 86_400_000;
 
 /// Writes one record from last month, and returns a time before its arrival.
-pub fn backfill(site: &dyn Site, topic: &str) -> i64 {
+pub(crate) fn backfill(site: &dyn Site, topic: &str) -> i64 {
     let before_ms = now_ms() - 1_000;
     let record = Record::keyed("key", "old").at(before_ms - 30 * DAY_MS);
     append(&mut site.leader_conn(topic), topic, Batch::of(vec![record]).encode());
@@ -17,7 +17,7 @@ pub fn backfill(site: &dyn Site, topic: &str) -> i64 {
 }
 
 /// The time that the age of the leader's first segment counts from.
-pub fn dated_ms(cli: &Cli, topic: &str) -> i64 {
+pub(crate) fn dated_ms(cli: &Cli, topic: &str) -> i64 {
     let segment = || cli.json_when_answered(&format!("topic why-kept {topic}"))[0]["segments"][0].take();
     thalweg_tests::until_some("the leader's report", || segment()["newest_ms"].as_i64())
 }

@@ -4,7 +4,7 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::create_acls::AclCreation;
 use thalweg_wire::messages::delete_acls::DeleteAclsFilter;
 
-pub fn record(creation: &AclCreation) -> v1::AclRecord {
+pub(super) fn record(creation: &AclCreation) -> v1::AclRecord {
     v1::AclRecord {
         resource_type: creation.resource_type.into(),
         name: creation.resource_name.clone(),
@@ -17,7 +17,7 @@ pub fn record(creation: &AclCreation) -> v1::AclRecord {
     }
 }
 
-pub fn filter(filter: &DeleteAclsFilter) -> v1::AclFilter {
+pub(super) fn filter(filter: &DeleteAclsFilter) -> v1::AclFilter {
     v1::AclFilter {
         resource_type: filter.resource_type_filter.into(),
         name: filter.resource_name_filter.clone(),

@@ -43,7 +43,7 @@ impl ConnectionInfo {
 
 impl RequestContext {
     /// Where clients of this request's listener reach a broker; `None` if it has no such listener.
-    pub fn address_of(&self, services: &Services, id: NodeId, broker: &BrokerImage) -> Option<(String, u16)> {
+    pub(crate) fn address_of(&self, services: &Services, id: NodeId, broker: &BrokerImage) -> Option<(String, u16)> {
         let Advertised { host, port } = self.connection.advertised_address(services, id, broker)?;
         Some((host, port))
     }

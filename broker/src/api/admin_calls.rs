@@ -20,7 +20,7 @@ type Admin = AdminClient<StampedChannel>;
 ///
 /// # Errors
 /// The whole call fails if no coordinator leads (41), or if the response is lost (7).
-pub async fn alter_configs(
+pub(super) async fn alter_configs(
     services: &Services,
     request: v1::AlterConfigsRequest,
 ) -> Result<Vec<v1::AlteredConfig>, Refusal> {
@@ -34,7 +34,10 @@ pub async fn alter_configs(
 ///
 /// # Errors
 /// As [`alter_configs`].
-pub async fn create_topics(services: &Services, topics: Vec<v1::NewTopic>) -> Result<Vec<v1::CreatedTopic>, Refusal> {
+pub(super) async fn create_topics(
+    services: &Services,
+    topics: Vec<v1::NewTopic>,
+) -> Result<Vec<v1::CreatedTopic>, Refusal> {
     let send = |mut admin: Admin, request| async move { admin.create_topics(request).await };
     Ok(call(services, v1::CreateTopicsRequest { topics, ..Default::default() }, send).await?.topics)
 }
@@ -43,7 +46,7 @@ pub async fn create_topics(services: &Services, topics: Vec<v1::NewTopic>) -> Re
 ///
 /// # Errors
 /// As [`alter_configs`].
-pub async fn create_partitions(
+pub(super) async fn create_partitions(
     services: &Services,
     request: v1::CreatePartitionsRequest,
 ) -> Result<Vec<v1::GrownTopic>, Refusal> {
@@ -57,7 +60,7 @@ pub async fn create_partitions(
 ///
 /// # Errors
 /// As [`alter_configs`].
-pub async fn alter_reassignments(
+pub(super) async fn alter_reassignments(
     services: &Services,
     request: v1::AlterReassignmentsRequest,
 ) -> Result<Vec<v1::ReassignedPartition>, Refusal> {
@@ -72,7 +75,7 @@ pub async fn alter_reassignments(
 ///
 /// # Errors
 /// As [`alter_configs`], or the election type is unknown (42).
-pub async fn elect_leaders(
+pub(super) async fn elect_leaders(
     services: &Services,
     request: v1::ElectLeadersRequest,
 ) -> Result<Vec<v1::ElectedPartition>, Refusal> {
@@ -87,7 +90,7 @@ pub async fn elect_leaders(
 ///
 /// # Errors
 /// As [`alter_configs`], or the coordinators refuse the order.
-pub async fn operate(services: &Services, request: v1::OperateRequest) -> Result<(), Refusal> {
+pub(super) async fn operate(services: &Services, request: v1::OperateRequest) -> Result<(), Refusal> {
     let send = |admin: Admin, request| async move {
         // A plan of a large cluster is long.
         admin.max_encoding_message_size(ANSWER_BYTES_MAX).operate(request).await
@@ -102,7 +105,7 @@ pub async fn operate(services: &Services, request: v1::OperateRequest) -> Result
 ///
 /// # Errors
 /// As [`alter_configs`]; the level is below the current one, or some node does not support it (95).
-pub async fn raise_level(services: &Services, level: u32, validate_only: bool) -> Result<(), Refusal> {
+pub(super) async fn raise_level(services: &Services, level: u32, validate_only: bool) -> Result<(), Refusal> {
     let request = v1::RaiseLevelRequest { level, validate_only, without_brokers: Vec::new() };
     let send = |mut admin: Admin, request| async move { admin.raise_level(request).await };
     let response = call(services, request, send).await?;
@@ -115,7 +118,7 @@ pub async fn raise_level(services: &Services, level: u32, validate_only: bool) -
 ///
 /// # Errors
 /// As [`alter_configs`].
-pub async fn describe_coordinators(services: &Services) -> Result<v1::DescribeCoordinatorsResponse, Refusal> {
+pub(super) async fn describe_coordinators(services: &Services) -> Result<v1::DescribeCoordinatorsResponse, Refusal> {
     let send = |channel: Channel| async move {
         AdminClient::new(channel).describe_coordinators(v1::DescribeCoordinatorsRequest {}).await
     };

@@ -92,7 +92,7 @@ fn with_features(response: ApiVersionsResponse, level: u32) -> ApiVersionsRespon
 ///
 /// # Errors
 /// The broker's fault; see [`EncodeFrameError`].
-pub fn unsupported(correlation_id: i32) -> Result<Bytes, EncodeFrameError> {
+pub(crate) fn unsupported(correlation_id: i32) -> Result<Bytes, EncodeFrameError> {
     let response = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
         api_keys: served("").into_iter().filter(|api| api.api_key == Api::ApiVersions.code()).collect(),

@@ -34,9 +34,9 @@ tokio::task_local! {
 
 impl Caller {
     /// The user of a connection without a login or client certificate.
-    pub const ANONYMOUS: &str = "ANONYMOUS";
+    pub(crate) const ANONYMOUS: &str = "ANONYMOUS";
 
-    pub fn new(user: Option<&str>, is_secured: bool) -> Caller {
+    pub(crate) fn new(user: Option<&str>, is_secured: bool) -> Caller {
         let principal = format!("User:{}", user.unwrap_or(Caller::ANONYMOUS));
         Caller {
             principal,
@@ -48,12 +48,12 @@ impl Caller {
         }
     }
 
-    pub fn of_broker(id: NodeId) -> Caller {
+    pub(crate) fn of_broker(id: NodeId) -> Caller {
         Caller { principal: format!("Broker:{id}"), broker: Some(id), ..Caller::new(None, true) }
     }
 
     /// How reports of saturation and refusals name a client of this caller.
-    pub fn client_name(&self, client_id: &str, peer: SocketAddr) -> String {
+    pub(crate) fn client_name(&self, client_id: &str, peer: SocketAddr) -> String {
         let (id, address) = (if client_id.is_empty() { "a client" } else { client_id }, peer.ip().to_canonical());
         match self.principal.strip_prefix("User:") {
             Some(Caller::ANONYMOUS) => format!("{id:.64} at {address}"),
@@ -62,7 +62,7 @@ impl Caller {
     }
 
     /// Attributes the requests that `future` handles to this caller.
-    pub fn scope<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
+    pub(crate) fn scope<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
         CALLER.scope(Arc::new(self), future)
     }
 }

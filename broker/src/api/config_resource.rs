@@ -10,9 +10,9 @@ use crate::machine::api::group_config::KEY_BYTES_MAX;
 use crate::machine::image::{ConfigScope, Image};
 
 /// Kafka's number of topics as configurable resources.
-pub const KIND_TOPIC: i8 = 2;
+pub(super) const KIND_TOPIC: i8 = 2;
 /// Kafka's number of brokers.
-pub const KIND_BROKER: i8 = 4;
+pub(super) const KIND_BROKER: i8 = 4;
 /// Kafka's number of a broker's loggers.
 pub(crate) const KIND_LOGGER: i8 = 8;
 /// Kafka's number of groups.
@@ -22,7 +22,7 @@ pub(crate) const KIND_GROUP: i8 = 32;
 ///
 /// # Errors
 /// 42 for another broker: clients send such requests to the broker itself.
-pub fn broker_scope(name: &str, own: NodeId) -> Result<ConfigScope, Refusal> {
+pub(super) fn broker_scope(name: &str, own: NodeId) -> Result<ConfigScope, Refusal> {
     if name.is_empty() {
         return Ok(ConfigScope::BrokerDefault);
     }
@@ -36,7 +36,7 @@ pub fn broker_scope(name: &str, own: NodeId) -> Result<ConfigScope, Refusal> {
 ///
 /// # Errors
 /// 40 for an unknown key (with the nearest) or a bad value, 42 for a key that is fixed while the broker runs.
-pub fn check_broker_value(scope: &ConfigScope, key: &str, value: Option<&str>) -> Result<(), Refusal> {
+pub(super) fn check_broker_value(scope: &ConfigScope, key: &str, value: Option<&str>) -> Result<(), Refusal> {
     connections::check_key(key).map_err(|message| Refusal::new(ErrorCode::InvalidConfig, message))?;
     let Some(property) = connections::dynamic_property(key) else {
         // A suggestion of the key alone would turn 48 hours of retention into 48 ms.
@@ -86,7 +86,7 @@ fn static_key(key: &str) -> Refusal {
 ///
 /// # Errors
 /// 40 if the key is no list.
-pub fn broker_list<'a>(
+pub(super) fn broker_list<'a>(
     image: &'a Image,
     scope: &ConfigScope,
     properties: &'a crate::config::Properties,

@@ -11,14 +11,18 @@ use crate::machine::image::{BrokerImage, Image};
 /// Any broker can serve any group, so the choice only spreads the groups and gives each one broker that lists it. The
 /// highest hash of group and broker wins, so when a broker comes or goes, only its groups move. Brokers that are
 /// shutting down come last.
-pub fn front_of(image: &Image, group_id: &str, reachable: impl Fn(NodeId, &BrokerImage) -> bool) -> Option<NodeId> {
+pub(super) fn front_of(
+    image: &Image,
+    group_id: &str,
+    reachable: impl Fn(NodeId, &BrokerImage) -> bool,
+) -> Option<NodeId> {
     let live = image.live_brokers().filter(|(id, broker)| reachable(*id, broker));
     let ranked = live.map(|(id, broker)| (!broker.shutting_down, weight(group_id, id), id));
     ranked.max().map(|(_, _, id)| id)
 }
 
 /// The error code and message of a coordinator's response. The message is null on success.
-pub fn code_and_message(error: Option<&v1::KafkaError>) -> (ErrorCode, Option<String>) {
+pub(super) fn code_and_message(error: Option<&v1::KafkaError>) -> (ErrorCode, Option<String>) {
     let code = kafka_code(error);
     let message = error.filter(|_| code.is_error()).map(|error| error.message.as_str());
     (
@@ -28,7 +32,7 @@ pub fn code_and_message(error: Option<&v1::KafkaError>) -> (ErrorCode, Option<St
 }
 
 /// Groups consecutive partitions of one topic, because responses list partitions under their topics.
-pub fn by_topic<P>(parts: impl IntoIterator<Item = (String, P)>) -> Vec<(String, Vec<P>)> {
+pub(super) fn by_topic<P>(parts: impl IntoIterator<Item = (String, P)>) -> Vec<(String, Vec<P>)> {
     let mut topics: Vec<(String, Vec<P>)> = Vec::new();
     for (name, part) in parts {
         match topics.last_mut() {

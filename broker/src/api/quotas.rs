@@ -12,7 +12,7 @@ use super::services::Services;
 use crate::machine::api::quota::{Limit, QuotaBuckets};
 
 /// Counts `amount`, in bytes or seconds, and returns how long the client must pause. `None` if it has no such quota.
-pub fn charge(services: &Services, cx: &RequestContext, key: QuotaKey, amount: f64) -> Option<Duration> {
+pub(crate) fn charge(services: &Services, cx: &RequestContext, key: QuotaKey, amount: f64) -> Option<Duration> {
     let pause = with_limit(services, cx, key, |buckets, limit| buckets.charge(services.clock.mono(), limit, amount))?;
     if !pause.is_zero() {
         services.metrics.count_throttle(key, pause);
@@ -25,21 +25,21 @@ pub fn charge(services: &Services, cx: &RequestContext, key: QuotaKey, amount: f
 }
 
 /// The most bytes of records that a consumer's fetch may return.
-pub fn fetch_allowance(services: &Services, cx: &RequestContext) -> usize {
+pub(crate) fn fetch_allowance(services: &Services, cx: &RequestContext) -> usize {
     let key = QuotaKey::ConsumerByteRate;
     with_limit(services, cx, key, |buckets, limit| buckets.allowance(services.clock.mono(), limit))
         .unwrap_or(usize::MAX)
 }
 
 /// How long the consumers that share this one's quota must still pause.
-pub fn fetch_debt(services: &Services, cx: &RequestContext) -> Duration {
+pub(crate) fn fetch_debt(services: &Services, cx: &RequestContext) -> Duration {
     let key = QuotaKey::ConsumerByteRate;
     with_limit(services, cx, key, |buckets, limit| buckets.charge(services.clock.mono(), limit, 0.0))
         .unwrap_or_default()
 }
 
 /// Tells the client of its pause, if the response has a field for it.
-pub fn throttled<M: Message>(mut response: M, muted_until: Option<Instant>) -> M {
+pub(crate) fn throttled<M: Message>(mut response: M, muted_until: Option<Instant>) -> M {
     if let Some(field) = response.throttle_time_ms_mut() {
         *field = throttle_time_ms(muted_until).max(*field);
     }
@@ -47,7 +47,7 @@ pub fn throttled<M: Message>(mut response: M, muted_until: Option<Instant>) -> M
 }
 
 /// What is left of a pause, rounded up.
-pub fn throttle_time_ms(muted_until: Option<Instant>) -> i32 {
+pub(crate) fn throttle_time_ms(muted_until: Option<Instant>) -> i32 {
     let left = muted_until.map(|end| end.saturating_duration_since(Instant::now()));
     left.map_or(0, |left| i32::try_from(left.as_micros().div_ceil(1_000)).unwrap_or(i32::MAX))
 }

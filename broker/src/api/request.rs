@@ -17,7 +17,7 @@ use crate::machine::api::error_codes;
 
 /// One request.
 #[derive(Clone, Debug)]
-pub struct RequestContext {
+pub(crate) struct RequestContext {
     pub header: Header,
     pub connection: Arc<ConnectionInfo>,
 }
@@ -33,7 +33,7 @@ pub struct ConnectionInfo {
 
 /// A handler's reply to the client.
 #[derive(Debug)]
-pub enum Reply {
+pub(crate) enum Reply {
     /// A whole frame.
     Frame(Bytes),
     /// A whole frame with record bytes that are still in files.
@@ -42,7 +42,7 @@ pub enum Reply {
 
 /// Why the broker closes the connection instead of responding.
 #[derive(Debug, Error)]
-pub enum CloseReason {
+pub(crate) enum CloseReason {
     #[error("request body of {api} version {version}: {source}")]
     Malformed { api: Api, version: i16, source: DecodeError },
     #[error("{api} is not served here")]
@@ -55,17 +55,17 @@ pub enum CloseReason {
 }
 
 impl RequestContext {
-    pub fn version(&self) -> i16 {
+    pub(crate) fn version(&self) -> i16 {
         self.header.api_version
     }
 
     /// Empty if the client gave none.
-    pub fn client_id(&self) -> &str {
+    pub(crate) fn client_id(&self) -> &str {
         self.header.client_id.as_deref().unwrap_or_default()
     }
 
     /// As Kafka shows hosts of members: `/127.0.0.1`.
-    pub fn client_host(&self) -> String {
+    pub(crate) fn client_host(&self) -> String {
         format!("/{}", self.connection.peer.ip().to_canonical())
     }
 

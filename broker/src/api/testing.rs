@@ -26,7 +26,7 @@ pub(crate) fn cluster(clock: Clock) -> ClusterContext {
 }
 
 /// A cluster of broker 0 with these topics, each with its count of partitions.
-pub fn image(topics: &[(&str, i32)]) -> Image {
+pub(crate) fn image(topics: &[(&str, i32)]) -> Image {
     let mut records = vec![Kind::Broker(v1::BrokerRecord { id: 0, epoch: 1, ..Default::default() })];
     for (id, (name, count)) in (1u8..).zip(topics) {
         let topic_id = vec![id; 16];
@@ -49,7 +49,13 @@ pub fn image(topics: &[(&str, i32)]) -> Image {
 }
 
 /// One more config value on a resource of Kafka's kind 2 or 4.
-pub fn set_config(records: &mut Vec<Kind>, resource: v1::config_record::Resource, name: &str, key: &str, value: &str) {
+pub(crate) fn set_config(
+    records: &mut Vec<Kind>,
+    resource: v1::config_record::Resource,
+    name: &str,
+    key: &str,
+    value: &str,
+) {
     records.push(Kind::Config(v1::ConfigRecord {
         resource: resource.into(),
         name: name.to_owned(),
@@ -58,7 +64,7 @@ pub fn set_config(records: &mut Vec<Kind>, resource: v1::config_record::Resource
     }));
 }
 
-pub fn changed(mut builder: ImageBuilder, records: Vec<Kind>) -> Image {
+pub(crate) fn changed(mut builder: ImageBuilder, records: Vec<Kind>) -> Image {
     let records = records.into_iter().map(|kind| v1::Record { kind: Some(kind) }).collect();
     builder.apply(v1::FeedItem { index: 1, records, ..Default::default() });
     builder.image()

@@ -21,16 +21,16 @@ use super::stamp;
 ///
 /// Items are sent in the order of arrival, even if their submitter has stopped waiting. Dropping the batcher cancels
 /// the current call and fails the waiting items.
-pub struct Batcher<T, R> {
+pub(crate) struct Batcher<T, R> {
     shared: Arc<Shared<T, R>>,
 }
 
 /// The results of one call, as many and in the same order as its items.
-pub type BatchCall<R> = Pin<Box<dyn Future<Output = Result<Vec<R>, CoordinatorError>> + Send>>;
+pub(crate) type BatchCall<R> = Pin<Box<dyn Future<Output = Result<Vec<R>, CoordinatorError>> + Send>>;
 
 /// Limits the rate of calls, so that it does not grow with the rate of items that arrive one by one.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub(crate) struct Pace {
     /// The time from the start of one call to the start of the next.
     pub interval: Duration,
     /// This many items within a quarter of `interval` are sent at once, because their senders probably wait for the
@@ -73,7 +73,7 @@ struct Waiting<T, R> {
 
 impl<T: Send + 'static, R: Send + 'static> Batcher<T, R> {
     /// `pace` limits the rate of calls; `size_bytes` gives about the encoded size of an item; `send` makes one call.
-    pub fn new(
+    pub(crate) fn new(
         pace: Option<Pace>,
         items_max: usize,
         bytes_max: usize,
@@ -91,7 +91,7 @@ impl<T: Send + 'static, R: Send + 'static> Batcher<T, R> {
     ///
     /// # Errors
     /// The call's error, which all its items share.
-    pub async fn submit(&self, item: T) -> Result<R, CoordinatorError> {
+    pub(crate) async fn submit(&self, item: T) -> Result<R, CoordinatorError> {
         self.begin(item).await
     }
 
@@ -114,7 +114,7 @@ impl<T: Send + 'static, R: Send + 'static> Batcher<T, R> {
     }
 
     /// Sends the submitted items without waiting for the pace, because a caller needs their results.
-    pub fn hurry(&self) {
+    pub(crate) fn hurry(&self) {
         let mut state = self.shared.state();
         if !state.waiting.is_empty() {
             state.is_urgent = true;

@@ -32,7 +32,7 @@ struct Rounds {
 impl CatchUp {
     /// For requests that can be served from older metadata. Waits only until a round is [`PREFERRED_WAIT`] overdue, so an outage of
     /// the coordinators delays the first requests and not each of them.
-    pub async fn prefer(&self) {
+    pub(crate) async fn prefer(&self) {
         let (round, pending_since) = self.want();
         let _ = timeout_at(pending_since + PREFERRED_WAIT, self.finished(round)).await;
     }
@@ -41,7 +41,7 @@ impl CatchUp {
     ///
     /// # Errors
     /// No coordinator answers, or this broker is far behind the feed (7). The request must have no effect.
-    pub async fn require(&self) -> Result<(), Refusal> {
+    pub(crate) async fn require(&self) -> Result<(), Refusal> {
         let (round, _) = self.want();
         timeout(REQUIRED_WAIT, self.finished(round)).await.map_err(|_| {
             let message = "the broker cannot confirm that its metadata is current, so it changed nothing; \

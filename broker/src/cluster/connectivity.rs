@@ -29,23 +29,23 @@ pub(crate) struct OpenFetch<'a> {
 }
 
 impl Connectivity {
-    pub fn contacts(&self) -> MutexGuard<'_, Contacts> {
+    pub(crate) fn contacts(&self) -> MutexGuard<'_, Contacts> {
         self.contacts.lock()
     }
 
-    pub fn reach(&self) -> MutexGuard<'_, Reach> {
+    pub(crate) fn reach(&self) -> MutexGuard<'_, Reach> {
         self.reach.lock()
     }
 
-    pub fn copy_times(&self) -> MutexGuard<'_, CopyTimes> {
+    pub(crate) fn copy_times(&self) -> MutexGuard<'_, CopyTimes> {
         self.copy_times.lock()
     }
 
-    pub fn lagging_brokers(&self, now: MonoTime) -> Vec<i32> {
+    pub(crate) fn lagging_brokers(&self, now: MonoTime) -> Vec<i32> {
         self.copy_times().lagging_brokers(now)
     }
 
-    pub fn open_fetch<'a>(&'a self, cluster: &'a ClusterContext, follower: NodeId) -> OpenFetch<'a> {
+    pub(crate) fn open_fetch<'a>(&'a self, cluster: &'a ClusterContext, follower: NodeId) -> OpenFetch<'a> {
         self.contacts().began(follower);
         OpenFetch { connectivity: self, cluster, follower }
     }

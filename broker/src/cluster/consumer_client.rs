@@ -25,7 +25,7 @@ pub(crate) struct ConsumerCalls {
 }
 
 impl ConsumerCalls {
-    pub fn new(coordinators: Arc<CoordinatorClient>) -> ConsumerCalls {
+    pub(crate) fn new(coordinators: Arc<CoordinatorClient>) -> ConsumerCalls {
         let shared = Arc::clone(&coordinators);
         let send = move |members| -> BatchCall<v1::ConsumerHeartbeatResult> {
             let coordinators = Arc::clone(&shared);
@@ -42,22 +42,25 @@ impl ConsumerCalls {
         }
     }
 
-    pub async fn heartbeat(&self, member: v1::ConsumerHeartbeat) -> Result<v1::ConsumerHeartbeatResult, ErrorCode> {
+    pub(crate) async fn heartbeat(
+        &self,
+        member: v1::ConsumerHeartbeat,
+    ) -> Result<v1::ConsumerHeartbeatResult, ErrorCode> {
         self.heartbeats.submit(member).await.map_err(|error| to_client(&error))
     }
 
     /// Sends the waiting heartbeats now, because another request is queued behind one.
-    pub fn hurry_heartbeats(&self) {
+    pub(crate) fn hurry_heartbeats(&self) {
         self.heartbeats.hurry();
     }
 
-    pub async fn describe(&self, group_ids: Vec<String>) -> Result<v1::DescribeConsumersResponse, ErrorCode> {
+    pub(crate) async fn describe(&self, group_ids: Vec<String>) -> Result<v1::DescribeConsumersResponse, ErrorCode> {
         let send = |channel, request| async move { consumers(channel).describe(request).await };
         let request = v1::DescribeConsumersRequest { group_ids };
         call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))
     }
 
-    pub async fn rebalance(
+    pub(crate) async fn rebalance(
         &self,
         request: v1::RebalanceConsumersRequest,
     ) -> Result<v1::RebalanceConsumersResponse, ErrorCode> {
@@ -65,12 +68,15 @@ impl ConsumerCalls {
         call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))
     }
 
-    pub async fn change_pause(&self, request: v1::ChangePauseRequest) -> Result<v1::ChangePauseResponse, ErrorCode> {
+    pub(crate) async fn change_pause(
+        &self,
+        request: v1::ChangePauseRequest,
+    ) -> Result<v1::ChangePauseResponse, ErrorCode> {
         let send = |channel, request| async move { pauses(channel).change(request).await };
         call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))
     }
 
-    pub async fn describe_pauses(
+    pub(crate) async fn describe_pauses(
         &self,
         request: v1::DescribePausesRequest,
     ) -> Result<v1::DescribePausesResponse, ErrorCode> {
@@ -78,18 +84,18 @@ impl ConsumerCalls {
         call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))
     }
 
-    pub async fn describe_reset(&self, group_id: String) -> Result<v1::DescribeResetResponse, ErrorCode> {
+    pub(crate) async fn describe_reset(&self, group_id: String) -> Result<v1::DescribeResetResponse, ErrorCode> {
         let send = |channel, request| async move { resets(channel).describe(request).await };
         let request = v1::DescribeResetRequest { group_id };
         call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))
     }
 
-    pub async fn report_load(&self, report: v1::LoadReport) -> Result<v1::LoadReportResponse, ErrorCode> {
+    pub(crate) async fn report_load(&self, report: v1::LoadReport) -> Result<v1::LoadReportResponse, ErrorCode> {
         let send = |channel, request| async move { consumers(channel).report_load(request).await };
         call(&self.coordinators, Lane::Groups, report, send).await.map_err(|error| to_client(&error))
     }
 
-    pub async fn streams_heartbeat(
+    pub(crate) async fn streams_heartbeat(
         &self,
         member: v1::StreamsHeartbeat,
     ) -> Result<v1::StreamsHeartbeatResult, ErrorCode> {
@@ -98,7 +104,7 @@ impl ConsumerCalls {
     }
 
     /// The gRPC method for heartbeats also takes this report.
-    pub async fn report_creation_failure(
+    pub(crate) async fn report_creation_failure(
         &self,
         group_id: String,
         failure: v1::StreamsCreationFailure,
@@ -107,7 +113,10 @@ impl ConsumerCalls {
         self.streams_heartbeat(report).await.map(drop)
     }
 
-    pub async fn describe_streams(&self, group_ids: Vec<String>) -> Result<v1::DescribeStreamsResponse, ErrorCode> {
+    pub(crate) async fn describe_streams(
+        &self,
+        group_ids: Vec<String>,
+    ) -> Result<v1::DescribeStreamsResponse, ErrorCode> {
         let send = |channel, request| async move { streams(channel).describe(request).await };
         let request = v1::DescribeStreamsRequest { group_ids };
         call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))

@@ -41,7 +41,7 @@ pub fn interfaces() -> Vec<Interface> {
 }
 
 /// The endpoint at which to try another broker first: its first listener, in a shared network if there is one.
-pub fn between(cluster: &ClusterContext, broker: &BrokerImage) -> Option<Endpoint> {
+pub(crate) fn between(cluster: &ClusterContext, broker: &BrokerImage) -> Option<Endpoint> {
     let first = broker.endpoints.first()?;
     let own = &cluster.own_addresses;
     let arrival = Arrival { listener: &first.listener, from: own, to: own };

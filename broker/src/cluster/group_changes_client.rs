@@ -20,7 +20,7 @@ pub(crate) struct GroupChanges {
 }
 
 impl GroupChanges {
-    pub async fn open(cluster: &ClusterContext) -> Result<GroupChanges, CoordinatorError> {
+    pub(crate) async fn open(cluster: &ClusterContext) -> Result<GroupChanges, CoordinatorError> {
         let call = |channel| async move {
             let (requests, receiver) = mpsc::channel(1);
             let mut client = GroupChangesClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
@@ -30,12 +30,12 @@ impl GroupChanges {
         cluster.coordinators.call_on(Lane::Backups, OPEN_TIMEOUT, call).await
     }
 
-    pub fn request_round(&self) {
+    pub(crate) fn request_round(&self) {
         // The round before has taken its request. If the stream has ended, `page` reports that.
         let _ = self.requests.try_send(GroupChangesRequest {});
     }
 
-    pub async fn page(&mut self) -> Result<GroupChangesPage, CoordinatorError> {
+    pub(crate) async fn page(&mut self) -> Result<GroupChangesPage, CoordinatorError> {
         let reason = match tokio::time::timeout(PAGE_TIMEOUT, self.pages.message()).await {
             Ok(Ok(Some(page))) => return Ok(page),
             Ok(Ok(None)) => "the stream ended".to_owned(),

@@ -12,7 +12,7 @@ use super::routes;
 use crate::machine::network::peer_claim::CLIENT_IDS;
 use crate::transport::peer::Peer;
 
-pub struct PeerPool {
+pub(crate) struct PeerPool {
     client_id: &'static str,
     idle: Mutex<Vec<(NodeId, Peer)>>,
 }
@@ -20,13 +20,13 @@ pub struct PeerPool {
 type CallResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 impl PeerPool {
-    pub fn new(client_id: &'static str) -> PeerPool {
+    pub(crate) fn new(client_id: &'static str) -> PeerPool {
         debug_assert!(CLIENT_IDS.contains(&client_id), "other brokers would limit {client_id} as a client");
         PeerPool { client_id, idle: Mutex::default() }
     }
 
     /// The broker may get the request twice.
-    pub async fn call<Q: Request>(
+    pub(crate) async fn call<Q: Request>(
         &self,
         cluster: &ClusterContext,
         broker: NodeId,
@@ -61,7 +61,7 @@ impl PeerPool {
     }
 
     /// Adds an idle connection.
-    pub fn keep(&self, broker: NodeId, peer: Peer) {
+    pub(crate) fn keep(&self, broker: NodeId, peer: Peer) {
         let mut idle = self.idle();
         if idle.len() == IDLE_COUNT_MAX {
             idle.remove(0);

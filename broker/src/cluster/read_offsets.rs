@@ -20,7 +20,7 @@ pub(crate) struct ReadOffsets(Mutex<Option<(MonoTime, Arc<Answer>)>>);
 
 impl ReadOffsets {
     /// The answer to a request from `since` or later. It is empty if no coordinator answers.
-    pub async fn since(&self, cluster: &ClusterContext, since: MonoTime) -> Arc<Answer> {
+    pub(crate) async fn since(&self, cluster: &ClusterContext, since: MonoTime) -> Arc<Answer> {
         // Held during the request, so that waiting callers share its answer.
         let mut last = self.0.lock().await;
         if let Some((_, answer)) = last.as_ref().filter(|(at, _)| *at >= since) {

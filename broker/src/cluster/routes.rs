@@ -23,16 +23,16 @@ use crate::transport::peer::{Peer, PeerError};
 
 /// The latest route to each broker.
 #[derive(Default)]
-pub struct Routes(Mutex<BTreeMap<NodeId, Route>>);
+pub(crate) struct Routes(Mutex<BTreeMap<NodeId, Route>>);
 
 impl Routes {
-    pub fn to(&self, id: NodeId, broker: &BrokerImage) -> Option<Route> {
+    pub(crate) fn to(&self, id: NodeId, broker: &BrokerImage) -> Option<Route> {
         self.0.lock().get(&id).filter(|route| route.broker_epoch == broker.epoch).cloned()
     }
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum ConnectError {
+pub(crate) enum ConnectError {
     #[error("it is not in the cluster's image")]
     NoAddress,
     #[error("its address {0} is this broker's own; give each inter-broker listener an address that the others reach")]
@@ -47,13 +47,13 @@ pub enum ConnectError {
 
 impl ConnectError {
     /// Whether nothing listens at the broker's best address.
-    pub fn is_refused(&self) -> bool {
+    pub(crate) fn is_refused(&self) -> bool {
         matches!(self, ConnectError::Peer(PeerError::Io(cause)) if cause.kind() == ErrorKind::ConnectionRefused)
     }
 }
 
 /// Finds a route to each broker that has several addresses, so that clients get the right one before anything is replicated.
-pub async fn explore(cluster: &ClusterContext, client_id: &str) {
+pub(crate) async fn explore(cluster: &ClusterContext, client_id: &str) {
     loop {
         let unknown: Vec<NodeId> = {
             let image = cluster.image();
@@ -69,7 +69,7 @@ pub async fn explore(cluster: &ClusterContext, client_id: &str) {
 }
 
 /// The addresses at which a broker may be, best first; at least one.
-pub fn candidates(cluster: &ClusterContext, id: NodeId) -> Result<Vec<Endpoint>, ConnectError> {
+pub(crate) fn candidates(cluster: &ClusterContext, id: NodeId) -> Result<Vec<Endpoint>, ConnectError> {
     let image = cluster.image();
     let broker = image.brokers.get(&id).ok_or(ConnectError::NoAddress)?;
     let preferred = endpoints::between(cluster, broker).ok_or(ConnectError::NoAddress)?;
@@ -84,7 +84,7 @@ pub fn candidates(cluster: &ClusterContext, id: NodeId) -> Result<Vec<Endpoint>,
 }
 
 /// Whether `endpoint` leads to this broker from its own machine.
-pub fn is_own(cluster: &ClusterContext, endpoint: &Endpoint) -> bool {
+pub(crate) fn is_own(cluster: &ClusterContext, endpoint: &Endpoint) -> bool {
     cluster.config.listeners.iter().any(|own| routes::leads_to(endpoint, own.address, &cluster.own_addresses))
 }
 
@@ -92,7 +92,11 @@ pub fn is_own(cluster: &ClusterContext, endpoint: &Endpoint) -> bool {
 ///
 /// # Errors
 /// That of the best candidate, if none works.
-pub async fn connect(cluster: &ClusterContext, id: NodeId, client_id: &str) -> Result<(Peer, Endpoint), ConnectError> {
+pub(crate) async fn connect(
+    cluster: &ClusterContext,
+    id: NodeId,
+    client_id: &str,
+) -> Result<(Peer, Endpoint), ConnectError> {
     let known = cluster.image().brokers.get(&id).map(|broker| (broker.epoch, cluster.routes.to(id, broker).is_some()));
     let (broker_epoch, is_verified) = known.ok_or(ConnectError::NoAddress)?;
     let mut attempts = Vec::new();
@@ -154,7 +158,7 @@ async fn connect_at(
 }
 
 /// Fails unless `peer` is that broker of this cluster.
-pub async fn verify(
+pub(crate) async fn verify(
     cluster: &ClusterContext,
     id: NodeId,
     peer: &mut Peer,

@@ -17,23 +17,23 @@ pub(crate) struct Saturation {
 }
 
 impl Saturation {
-    pub fn new(clock: Clock) -> Saturation {
+    pub(crate) fn new(clock: Clock) -> Saturation {
         Saturation { clock, contention: Mutex::default(), is_contended: AtomicBool::new(false) }
     }
 
     /// Work has just waited for `duration`, or was refused, because the resource had no room. Clients must not choose `subject`.
-    pub fn waited(&self, resource: Resource, subject: &str, duration: Duration) {
+    pub(crate) fn waited(&self, resource: Resource, subject: &str, duration: Duration) {
         self.with(|contention| contention.waited(self.clock.mono(), resource, subject, duration));
     }
 
     /// Counts a client's use of a resource. Each resource has its own unit.
-    pub fn used(&self, resource: Resource, subject: &str, amount: u64, client: impl FnOnce() -> String) {
+    pub(crate) fn used(&self, resource: Resource, subject: &str, amount: u64, client: impl FnOnce() -> String) {
         if self.is_contended.load(Ordering::Relaxed) {
             self.with(|contention| contention.used(resource, subject, amount, client));
         }
     }
 
-    pub fn report(&self) -> Vec<Saturated> {
+    pub(crate) fn report(&self) -> Vec<Saturated> {
         self.with(|contention| contention.saturated(self.clock.mono()))
     }
 

@@ -18,15 +18,15 @@ use tonic::transport::Channel;
 pub(crate) struct FencingIndex(watch::Sender<u64>);
 
 impl FencingIndex {
-    pub fn latest(&self) -> u64 {
+    pub(crate) fn latest(&self) -> u64 {
         *self.0.borrow()
     }
 
-    pub fn is_past(&self, stamp: Stamp) -> bool {
+    pub(crate) fn is_past(&self, stamp: Stamp) -> bool {
         self.latest() > stamp.fencing_index
     }
 
-    pub async fn until_past(&self, stamp: Stamp) {
+    pub(crate) async fn until_past(&self, stamp: Stamp) {
         // The sender lives as long as `self`.
         let _ = self.0.subscribe().wait_for(|index| *index > stamp.fencing_index).await;
     }

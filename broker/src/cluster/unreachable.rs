@@ -16,26 +16,26 @@ use super::rpc::in_time;
 
 /// Marks `leader` as refusing connections. Clients are not sent there until a connection succeeds or a short time
 /// passes. A closed connection is not enough: planned moves close them too, and the next one succeeds at once.
-pub fn suspect(cluster: &ClusterContext, leader: NodeId) {
+pub(crate) fn suspect(cluster: &ClusterContext, leader: NodeId) {
     if let Some(broker) = cluster.image().brokers.get(&leader) {
         cluster.suspects.lock().refused(cluster.clock.mono(), leader, broker.epoch);
     }
 }
 
 /// Records a successful connection to `leader`.
-pub fn trust(cluster: &ClusterContext, leader: NodeId) {
+pub(crate) fn trust(cluster: &ClusterContext, leader: NodeId) {
     cluster.suspects.lock().answers(leader);
 }
 
 /// Whether clients should not be sent to `leader` at the moment.
-pub fn is_suspect(cluster: &ClusterContext, leader: NodeId) -> bool {
+pub(crate) fn is_suspect(cluster: &ClusterContext, leader: NodeId) -> bool {
     let image = cluster.image();
     let now = cluster.clock.mono();
     image.brokers.get(&leader).is_some_and(|broker| cluster.suspects.lock().holds(now, leader, broker.epoch))
 }
 
 /// Reports that `suspect` refused a connection. Returns whether reporting can stop, because it is fenced or unknown.
-pub async fn report(cluster: &ClusterContext, suspect: NodeId) -> bool {
+pub(crate) async fn report(cluster: &ClusterContext, suspect: NodeId) -> bool {
     let request = {
         let image = cluster.image();
         let node = cluster.node_id();
@@ -69,7 +69,7 @@ pub async fn report(cluster: &ClusterContext, suspect: NodeId) -> bool {
 
 /// Probes `suspect` after its connection to this broker has ended. For a limited time, reports it while it refuses
 /// connections.
-pub async fn look_after(cluster: &ClusterContext, suspect: NodeId) {
+pub(crate) async fn look_after(cluster: &ClusterContext, suspect: NodeId) {
     for _ in 0..LOOKS_MAX {
         let is_live = cluster.image().brokers.get(&suspect).is_some_and(|broker| !broker.fenced);
         let candidates = routes::candidates(cluster, suspect).unwrap_or_default();

@@ -20,7 +20,7 @@ struct Users {
 
 impl UserWatch {
     /// The user's credentials; `None` while it has none.
-    pub fn subscribe(&self, user: &Arc<str>) -> watch::Receiver<Option<Arc<Credentials>>> {
+    pub(crate) fn subscribe(&self, user: &Arc<str>) -> watch::Receiver<Option<Arc<Credentials>>> {
         let Users { stored, watched } = &mut *self.0.lock();
         watched.entry(Arc::clone(user)).or_insert_with(|| watch::Sender::new(stored.get(user).cloned())).subscribe()
     }

@@ -44,7 +44,7 @@ impl ProcessLog {
     }
 
     /// Each logger with the level in force.
-    pub fn levels(&self) -> Vec<(String, &'static str)> {
+    pub(crate) fn levels(&self) -> Vec<(String, &'static str)> {
         let mut set = self.configured.clone();
         set.extend(self.keeping_audit(&self.changed.lock().unwrap_or_else(PoisonError::into_inner)));
         let loggers: BTreeSet<&str> =
@@ -64,7 +64,7 @@ impl ProcessLog {
     }
 
     /// Makes all changes or none. A logger without a level returns to the configured one.
-    pub fn change(&self, changes: &[(&str, Option<&str>)], validate_only: bool) -> Result<(), String> {
+    pub(crate) fn change(&self, changes: &[(&str, Option<&str>)], validate_only: bool) -> Result<(), String> {
         let mut changed = self.changed.lock().unwrap_or_else(PoisonError::into_inner);
         let mut next = changed.clone();
         for (logger, name) in changes {

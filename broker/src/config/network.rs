@@ -67,7 +67,7 @@ impl FromStr for Network {
 }
 
 /// Returns the value with the narrowest network that contains one of the addresses; the first one on a tie.
-pub fn narrowest<T>(values: impl Iterator<Item = (Option<Network>, T)>, addresses: &[IpAddr]) -> Option<T> {
+pub(crate) fn narrowest<T>(values: impl Iterator<Item = (Option<Network>, T)>, addresses: &[IpAddr]) -> Option<T> {
     let mut best: Option<(u8, T)> = None;
     for (network, value) in values {
         let Some(network) = network.filter(|network| addresses.iter().any(|address| network.contains(*address))) else {

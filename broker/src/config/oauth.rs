@@ -22,7 +22,7 @@ pub(crate) struct OAuthSettings {
 impl OAuthSettings {
     /// # Errors
     /// The settings are incomplete; says how to fix them.
-    pub fn of(properties: &Properties, listener: &str) -> Result<OAuthSettings, String> {
+    pub(crate) fn of(properties: &Properties, listener: &str) -> Result<OAuthSettings, String> {
         let properties = properties.of_listener(listener);
         let text = |key: Key<Text>| Some(properties.read(key)).filter(|value| !value.is_empty());
         let url =

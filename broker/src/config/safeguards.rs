@@ -20,12 +20,12 @@ pub(crate) enum Setting {
 }
 
 impl Safeguard {
-    pub fn all(properties: &Properties, listeners: &[ListenerConfig]) -> Vec<Safeguard> {
+    pub(crate) fn all(properties: &Properties, listeners: &[ListenerConfig]) -> Vec<Safeguard> {
         let logins = listeners.iter().map(|listener| Safeguard::login(properties, &listener.name));
         [Safeguard::authorizer(properties)].into_iter().chain(logins).collect()
     }
 
-    pub fn authorizer(properties: &Properties) -> Safeguard {
+    pub(crate) fn authorizer(properties: &Properties) -> Safeguard {
         let setting = match authorizer::stated(properties) {
             Some(true) => Setting::On,
             Some(false) => Setting::Off,

@@ -92,7 +92,7 @@ impl ListenerSecurity {
     ///
     /// # Errors
     /// The settings are incomplete or cannot work; says how to fix them.
-    pub fn of(config: &BrokerConfig, listener: &str) -> Result<Option<ListenerSecurity>, String> {
+    pub(crate) fn of(config: &BrokerConfig, listener: &str) -> Result<Option<ListenerSecurity>, String> {
         let is_mapped = !config.properties.read(keys::LISTENER_SECURITY_PROTOCOL_MAP).is_empty();
         let protocol = match Protocol::stated(&config.properties, listener) {
             // A typing error in the map must not leave a listener open.

@@ -41,7 +41,7 @@ impl Logins {
     ///
     /// # Errors
     /// No directory takes the file.
-    pub async fn store(&self, link: &v1::LinkRecord, login: &LinkLogin) -> io::Result<()> {
+    pub(crate) async fn store(&self, link: &v1::LinkRecord, login: &LinkLogin) -> io::Result<()> {
         let _changing = self.changing.lock().await;
         let (dirs, name, bytes) = (self.dirs(), file_name(link), serde_json::to_vec(login)?);
         let write_in = move |dir: &PathBuf| whole_file::replace(&dir.join(&name), &bytes, Access::Owner);

@@ -30,7 +30,7 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    pub fn new(manager: Arc<ReplicaManager>) -> Links {
+    pub(crate) fn new(manager: Arc<ReplicaManager>) -> Links {
         let logins = Logins::new(Arc::clone(&manager));
         Links {
             manager,
@@ -42,7 +42,7 @@ impl Links {
     }
 
     /// `None` in a program that runs a broker without a node.
-    pub fn registry(&self) -> Option<Arc<dyn LinkedRegistry>> {
+    pub(crate) fn registry(&self) -> Option<Arc<dyn LinkedRegistry>> {
         self.registry.get()?.upgrade()
     }
 
@@ -50,7 +50,7 @@ impl Links {
     ///
     /// # Errors
     /// The cause and the way out, without secrets.
-    pub async fn connect(&self, link: &v1::LinkRecord) -> Result<Client, String> {
+    pub(crate) async fn connect(&self, link: &v1::LinkRecord) -> Result<Client, String> {
         let client = source::connect(&link.name, &link.bootstrap, self.login(link).await?.as_ref()).await?;
         source::check_cluster_id(link, client.metadata().cluster_id.as_deref())?;
         Ok(client)
@@ -60,7 +60,10 @@ impl Links {
     ///
     /// # Errors
     /// This broker lacks the link's current login.
-    pub async fn login(&self, link: &v1::LinkRecord) -> Result<Option<thalweg_inspect::link::LinkLogin>, String> {
+    pub(crate) async fn login(
+        &self,
+        link: &v1::LinkRecord,
+    ) -> Result<Option<thalweg_inspect::link::LinkLogin>, String> {
         if !link.has_login {
             return Ok(None);
         }

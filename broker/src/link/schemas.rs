@@ -84,7 +84,13 @@ pub(crate) struct Schemas {
 
 impl Schemas {
     /// Starts a pass if one is due. With `must_be_fresh`, the findings are those of a pass that began within this call.
-    pub async fn follow(&mut self, links: &Arc<Links>, link: &Arc<LinkRecord>, client: &Client, must_be_fresh: bool) {
+    pub(crate) async fn follow(
+        &mut self,
+        links: &Arc<Links>,
+        link: &Arc<LinkRecord>,
+        client: &Client,
+        must_be_fresh: bool,
+    ) {
         if must_be_fresh {
             self.finish().await;
         }

@@ -37,7 +37,7 @@ pub(super) struct Admission {
 
 impl Admission {
     /// Starts the connection's task or closes it. Never waits for a peer.
-    pub async fn take(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr, stamp: Stamp) {
+    pub(super) async fn take(self: &Arc<Self>, stream: TcpStream, peer: SocketAddr, stamp: Stamp) {
         // It fails if the peer is gone already.
         let configured = stream.set_nodelay(true).and_then(|()| keep_alive(&stream));
         let Ok(local) = configured.and_then(|()| stream.local_addr()) else { return };

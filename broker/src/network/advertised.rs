@@ -11,7 +11,7 @@ use crate::config::Advertised;
 /// The endpoints to register, in the order of the listeners. Each listener has its rules, and the address that the
 /// operator gave or else its bound address. A wildcard stands for all addresses of its family in `interfaces`. Loopback
 /// is included only if there is no other address, since a remote client would reach its own machine there.
-pub fn all(listeners: &[BoundListener], interfaces: &[Interface]) -> Vec<v1::Endpoint> {
+pub(crate) fn all(listeners: &[BoundListener], interfaces: &[Interface]) -> Vec<v1::Endpoint> {
     listeners.iter().flat_map(|listener| of_listener(listener, interfaces)).collect()
 }
 

@@ -40,7 +40,11 @@ impl Authenticator {
     ///
     /// # Errors
     /// The listener cannot speak its protocol; says how to fix that.
-    pub fn new(config: &BrokerConfig, listener: &str, pool: &CryptoPool) -> Result<Option<Arc<Authenticator>>, String> {
+    pub(super) fn new(
+        config: &BrokerConfig,
+        listener: &str,
+        pool: &CryptoPool,
+    ) -> Result<Option<Arc<Authenticator>>, String> {
         let Some(settings) = ListenerSecurity::of(config, listener)? else { return Ok(None) };
         let load = |files| Certificates::load(files, Some(settings.store_passwords.clone()));
         let certificates = settings.tls.clone().map(load).transpose().map_err(|error| error.to_string())?;

@@ -39,7 +39,7 @@ pub(super) struct Ticket {
 }
 
 impl ClientGate {
-    pub fn new(
+    pub(super) fn new(
         config: &BrokerConfig,
         listener: &str,
         of_broker: Arc<ConnectionLimits>,
@@ -71,7 +71,7 @@ impl ClientGate {
     }
 
     /// `address` is canonical.
-    pub fn admit(&self, services: &Services, stream: &TcpStream, address: IpAddr) -> Result<Ticket, Limit> {
+    pub(super) fn admit(&self, services: &Services, stream: &TcpStream, address: IpAddr) -> Result<Ticket, Limit> {
         if !open_files::leave_room_for(stream) {
             return Err((Resource::Descriptors, Holder::Broker));
         }

@@ -61,7 +61,7 @@ use crate::transport::request_budget::ByteBudget;
 use crate::transport::socket::{ByteSource, Socket, abandoned};
 
 /// Serves one connection until either side ends it.
-pub struct Connection {
+pub(crate) struct Connection {
     stream: Socket,
     /// Set by the listener, before the first request.
     pub(super) stamp: Option<Stamp>,
@@ -93,7 +93,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn new(stream: TcpStream, services: Arc<Services>, info: ConnectionInfo, input: Input) -> Connection {
+    pub(crate) fn new(stream: TcpStream, services: Arc<Services>, info: ConnectionInfo, input: Input) -> Connection {
         let idle_max = services.config.properties.read(keys::CONNECTIONS_MAX_IDLE_MS);
         Connection {
             stream: Socket::new(stream),
@@ -159,7 +159,7 @@ impl Connection {
     /// Runs until the client disconnects, breaks the protocol or is idle for too long, or until `stop`. After `stop`,
     /// started requests are still answered, except long polls such as Fetch, and the connection is drained. A fencing of
     /// the broker ends it in the same way, and so does a change of its password.
-    pub async fn run(mut self, stop: CancellationToken) {
+    pub(crate) async fn run(mut self, stop: CancellationToken) {
         let user = self.session.as_ref().and_then(|session| session.user.as_deref());
         let caller = match self.broker.as_ref().and_then(|subject| subject.broker()) {
             Some(id) => Caller::of_broker(NodeId(id)),

@@ -56,7 +56,7 @@ pub(super) enum Ended {
 }
 
 impl Ended {
-    pub fn report(&self, services: &Services, info: &ConnectionInfo, client: &str) {
+    pub(super) fn report(&self, services: &Services, info: &ConnectionInfo, client: &str) {
         let (peer, cause) = (info.peer, self);
         match self {
             // The audit log has the cause.

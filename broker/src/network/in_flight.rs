@@ -22,7 +22,7 @@ use crate::transport::request_budget::BudgetShare;
 /// All have the same API, so that one kind never overtakes another: a commit refers to earlier records, and a heartbeat
 /// confirms that earlier work is done.
 #[derive(Default)]
-pub struct Pending {
+pub(crate) struct Pending {
     requests: VecDeque<Request>,
     produce_bytes: usize,
     /// The limit of `produce_bytes`. Without it, a producer that outruns the followers gets its requests stored, times out on them, and
@@ -53,15 +53,15 @@ struct Call {
     _share: BudgetShare,
 }
 
-pub type Answer = Pin<Box<dyn Future<Output = Result<Reply, CloseReason>> + Send>>;
+pub(crate) type Answer = Pin<Box<dyn Future<Output = Result<Reply, CloseReason>> + Send>>;
 
 impl Pending {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.requests.is_empty()
     }
 
     /// Whether another request may start before the oldest is answered.
-    pub fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         self.requests.len() < REQUESTS_MAX && self.produce_bytes < self.window.bytes()
     }
 
@@ -79,12 +79,12 @@ impl Pending {
     }
 
     /// Whether the pending requests are heartbeats.
-    pub fn are_heartbeats(&self) -> bool {
+    pub(crate) fn are_heartbeats(&self) -> bool {
         let is_heartbeat = |key| matches!(key, Api::Heartbeat | Api::ConsumerGroupHeartbeat);
         matches!(self.requests.front(), Some(Request { work: Work::Call(call), .. }) if is_heartbeat(call.key))
     }
 
-    pub fn push_produce(&mut self, produce: PendingProduce, started: Instant) {
+    pub(crate) fn push_produce(&mut self, produce: PendingProduce, started: Instant) {
         self.produce_bytes += produce.body_bytes;
         self.requests.push_back(Request { work: Work::Produce(produce), started, queued_bytes: self.produce_bytes });
     }
@@ -108,7 +108,7 @@ impl Pending {
     }
 
     /// Resolves when the first request is done; never if there is none.
-    pub async fn front_done(&mut self) {
+    pub(crate) async fn front_done(&mut self) {
         poll_fn(|context| match self.requests.front_mut() {
             Some(front) => front.work.poll_done(context),
             None => Poll::Pending,
@@ -125,7 +125,7 @@ impl Pending {
     }
 
     /// The first request's own time limit, if it has one.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         match &self.requests.front()?.work {
             Work::Produce(produce) => Some(produce.deadline()),
             Work::Call(_) => None,
@@ -133,7 +133,7 @@ impl Pending {
     }
 
     /// Times out the oldest request.
-    pub fn expire(&mut self) {
+    pub(crate) fn expire(&mut self) {
         if let Some(Request { work: Work::Produce(produce), .. }) = self.requests.front_mut() {
             produce.expire();
         }

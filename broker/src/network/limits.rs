@@ -10,7 +10,7 @@ use crate::machine::network::connection_limits::{ConnectionRates, Holder};
 
 /// The limits on the number of connections.
 #[derive(Debug)]
-pub struct ConnectionLimits {
+pub(crate) struct ConnectionLimits {
     pub(super) total_max: usize,
     per_address_max: usize,
     /// In place of `per_address_max`.
@@ -32,7 +32,11 @@ pub(super) struct Slot {
 }
 
 impl ConnectionLimits {
-    pub fn new(total_max: usize, per_address_max: usize, overrides: BTreeMap<IpAddr, usize>) -> Arc<ConnectionLimits> {
+    pub(crate) fn new(
+        total_max: usize,
+        per_address_max: usize,
+        overrides: BTreeMap<IpAddr, usize>,
+    ) -> Arc<ConnectionLimits> {
         let (open, rates) = Default::default();
         Arc::new(ConnectionLimits { total_max, per_address_max, overrides, open, rates })
     }

@@ -21,7 +21,7 @@ use tracing::{info, warn};
 use super::admission::Admission;
 use super::authenticator::Authenticator;
 use super::client_gate::ClientGate;
-pub use super::limits::ConnectionLimits;
+pub(crate) use super::limits::ConnectionLimits;
 use super::node_gate::NodeGate;
 use crate::api::services::Services;
 use crate::config::{BrokerConfig, ListenerConfig, security};
@@ -32,7 +32,7 @@ use crate::transport::tokens::TokenValidator;
 
 /// An address that is bound but does not accept yet: clients that come early wait in the kernel's queue.
 #[derive(Debug)]
-pub struct BoundListener {
+pub(crate) struct BoundListener {
     pub config: Arc<ListenerConfig>,
     socket: TcpListener,
     bound_at: Instant,
@@ -67,14 +67,14 @@ impl BoundListener {
     ///
     /// # Errors
     /// The address is in use, or does not belong to this machine.
-    pub fn bind(config: ListenerConfig) -> io::Result<BoundListener> {
+    pub(crate) fn bind(config: ListenerConfig) -> io::Result<BoundListener> {
         let socket = listen(config.address)?;
         let local = socket.local_addr()?;
         Ok(BoundListener { config: Arc::new(config), socket, bound_at: Instant::now(), local, authenticator: None })
     }
 
     /// Accepts until `stop`; each connection is a task of `tracker`.
-    pub async fn run(
+    pub(crate) async fn run(
         self,
         services: Arc<Services>,
         limits: Arc<ConnectionLimits>,

@@ -94,7 +94,7 @@ enum LoginError {
 }
 
 impl<'a> Login<'a> {
-    pub fn new(
+    pub(super) fn new(
         authenticator: Arc<Authenticator>,
         socket: &'a mut Socket,
         input: &'a mut Input,
@@ -114,7 +114,7 @@ impl<'a> Login<'a> {
     }
 
     /// Writes the outcome to the audit log. After `None` the connection must end.
-    pub async fn run(mut self, renewal: Option<Renewal<'_>>) -> Option<Session> {
+    pub(super) async fn run(mut self, renewal: Option<Renewal<'_>>) -> Option<Session> {
         let authenticator = Arc::clone(&self.session.authenticator);
         let settings = &authenticator.settings;
         // A budget of its own, so that strangers take no request memory from users.

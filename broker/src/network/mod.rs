@@ -1,22 +1,22 @@
 //! Listeners and client connections.
 
 mod admission;
-pub mod advertised;
+pub(crate) mod advertised;
 mod authenticator;
 mod client_certificate;
 mod client_gate;
-pub mod connection;
+pub(crate) mod connection;
 mod ended;
 pub mod http_gate;
-pub mod in_flight;
+pub(crate) mod in_flight;
 mod limits;
-pub mod listener;
+pub(crate) mod listener;
 mod login;
 mod node_gate;
 mod node_login;
 mod password_cache;
 mod push_back;
-pub mod schema_gate;
+pub(crate) mod schema_gate;
 mod throttle;
 pub(crate) mod token_gate;
 mod users;

@@ -43,7 +43,7 @@ pub(super) enum Verdict {
 }
 
 impl NodeGate {
-    pub fn new(services: &Arc<Services>, is_secured: bool) -> NodeGate {
+    pub(super) fn new(services: &Arc<Services>, is_secured: bool) -> NodeGate {
         let connections_max = open_files::for_nodes();
         let seat_count = (connections_max / 64).clamp(SEATS_MIN, SEATS_MAX);
         let budget_bytes = services.config.properties.read(keys::QUEUED_MAX_REQUEST_BYTES) / 4;
@@ -59,12 +59,12 @@ impl NodeGate {
     }
 
     /// For a connection that exceeds a limit on clients. `None` if not even a node may have its descriptor.
-    pub async fn seat(&self, stream: &TcpStream, address: IpAddr) -> Option<Seat> {
+    pub(super) async fn seat(&self, stream: &TcpStream, address: IpAddr) -> Option<Seat> {
         if open_files::leave_room_for_node(stream) { Some(self.silent.enter(address).await) } else { None }
     }
 
     /// A connection without a `seat` is within the limits on clients.
-    pub async fn examine(&self, connection: &mut Connection, address: IpAddr, seat: Option<Seat>) -> Verdict {
+    pub(super) async fn examine(&self, connection: &mut Connection, address: IpAddr, seat: Option<Seat>) -> Verdict {
         let needs_proof = self.is_secured || self.services.node_tls().is_some_and(|tls| tls.mode() == Mode::Required);
         let claim = self.claim(connection.tcp(), seat.as_ref()).await;
         match (claim, &self.login) {

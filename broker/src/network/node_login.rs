@@ -25,12 +25,17 @@ pub(super) struct NodeLogin {
 }
 
 impl NodeLogin {
-    pub fn new(tls: &Arc<NodeTls>) -> NodeLogin {
+    pub(super) fn new(tls: &Arc<NodeTls>) -> NodeLogin {
         NodeLogin { tls: Arc::clone(tls), pool: CryptoPool::new(1), log_limit: DenialLimit::default() }
     }
 
     /// For a connection whose node marker has arrived. After an error the connection must end.
-    pub async fn run(&self, socket: &mut Socket, services: &Services, info: &ConnectionInfo) -> io::Result<Subject> {
+    pub(super) async fn run(
+        &self,
+        socket: &mut Socket,
+        services: &Services,
+        info: &ConnectionInfo,
+    ) -> io::Result<Subject> {
         let limit = services.config.properties.read(keys::CONNECTION_AUTHENTICATION_TIMEOUT_MS);
         let late = |_| Err(io::Error::new(ErrorKind::TimedOut, "no login within connection.authentication.timeout.ms"));
         let mut is_revoked = false;

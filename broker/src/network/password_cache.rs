@@ -27,12 +27,12 @@ pub(super) struct Attempt {
 }
 
 impl PasswordCache {
-    pub fn new() -> PasswordCache {
+    pub(super) fn new() -> PasswordCache {
         PasswordCache { hasher: SipHasher24::new_with_key(&rand::random()), accepted: Mutex::default() }
     }
 
     /// `token` is the PLAIN message. `users` must be those that the [`PasswordCheck`] came from.
-    pub fn attempt(&self, users: &Users<'_>, user: &str, token: &[u8]) -> Attempt {
+    pub(super) fn attempt(&self, users: &Users<'_>, user: &str, token: &[u8]) -> Attempt {
         Attempt {
             user: user.to_owned(),
             password_hash: self.hasher.hash(token).as_u128(),
@@ -41,7 +41,7 @@ impl PasswordCache {
     }
 
     /// Runs `check` in `pool`, unless the same attempt was accepted before or while it waited.
-    pub async fn check(
+    pub(super) async fn check(
         self: &Arc<Self>,
         attempt: Attempt,
         check: PasswordCheck,

@@ -50,21 +50,26 @@ struct Stopwatch {
 
 impl Throttle {
     /// Counts a request that is not a fetch, before it is handled. Returns the end of the mute.
-    pub fn charge_request(&mut self, services: &Services, cx: &RequestContext, frame_bytes: usize) -> Option<Instant> {
+    pub(super) fn charge_request(
+        &mut self,
+        services: &Services,
+        cx: &RequestContext,
+        frame_bytes: usize,
+    ) -> Option<Instant> {
         let is_produce = cx.header.api == Api::Produce;
         self.charge(services, cx, is_produce.then_some((QuotaKey::ProducerByteRate, frame_bytes as u64)))
     }
 
     /// Whether a Fetch gets no records, so that a consumer gains nothing by reconnecting. Later ones have waited for their turn,
     /// but records for a client that has left would only add to its user's debt.
-    pub fn defers_fetch(&mut self, services: &Services, cx: &RequestContext, body: &Bytes) -> bool {
+    pub(super) fn defers_fetch(&mut self, services: &Services, cx: &RequestContext, body: &Bytes) -> bool {
         let is_first = !std::mem::replace(&mut self.has_fetched, true);
         (self.has_left || (is_first && quotas::fetch_debt(services, cx) > FIRST_FETCH_DEBT_MAX))
             && cx.decode(body).is_ok_and(|request| replica_fetch::follower(&request).is_none())
     }
 
     /// Counts a consumer's fetch, and writes the pause into its response.
-    pub fn charge_fetch(&mut self, services: &Services, cx: &RequestContext, reply: &mut Reply) {
+    pub(super) fn charge_fetch(&mut self, services: &Services, cx: &RequestContext, reply: &mut Reply) {
         let (total_bytes, head) = match reply {
             Reply::Frame(frame) => (frame.len() as u64, frame),
             Reply::Parts(parts) => match (parts.iter().map(Part::len).sum::<u64>(), parts.first_mut()) {
@@ -83,12 +88,12 @@ impl Throttle {
         }
     }
 
-    pub fn is_muted(&self) -> bool {
+    pub(super) fn is_muted(&self) -> bool {
         self.muted_until.is_some()
     }
 
     /// As [`Input::next`], after the mute. Cancellation loses nothing.
-    pub async fn next_frame(
+    pub(super) async fn next_frame(
         &mut self,
         services: &Services,
         input: &mut Input,
@@ -129,7 +134,7 @@ impl Throttle {
 }
 
 impl BusyTime {
-    pub async fn measure<F: Future>(&self, mut task: Pin<&mut F>) -> F::Output {
+    pub(super) async fn measure<F: Future>(&self, mut task: Pin<&mut F>) -> F::Output {
         poll_fn(|context| {
             if let Some(mut stopwatch) = self.stopwatch() {
                 stopwatch.started = Some(Instant::now());

@@ -28,7 +28,7 @@ struct Credentials {
 
 impl ConfiguredUsers {
     /// Takes milliseconds for each user.
-    pub fn new(properties: &Properties, listener: &str, mechanisms: &[SaslMechanism]) -> ConfiguredUsers {
+    pub(super) fn new(properties: &Properties, listener: &str, mechanisms: &[SaslMechanism]) -> ConfiguredUsers {
         let of_mechanism = |&mechanism: &SaslMechanism| {
             let hash = match mechanism {
                 SaslMechanism::Plain => Mechanism::Sha256,
@@ -42,7 +42,7 @@ impl ConfiguredUsers {
         ConfiguredUsers(mechanisms.iter().filter_map(of_mechanism).collect())
     }
 
-    pub fn beside<'a>(&'a self, image: &'a Image, mechanism: SaslMechanism) -> Users<'a> {
+    pub(super) fn beside<'a>(&'a self, image: &'a Image, mechanism: SaslMechanism) -> Users<'a> {
         let configured = self.0.iter().find(|(own, _)| *own == mechanism).map(|(_, credentials)| credentials);
         Users { image, configured }
     }
@@ -55,12 +55,12 @@ impl fmt::Debug for ConfiguredUsers {
 }
 
 impl<'a> Users<'a> {
-    pub fn stored(image: &'a Image) -> Users<'a> {
+    pub(super) fn stored(image: &'a Image) -> Users<'a> {
         Users { image, configured: None }
     }
 
     /// For a `user` whose password these have accepted. `None` for a configured one, which cannot change.
-    pub fn login(&self, user: &str, mechanism: SaslMechanism) -> Option<PasswordLogin> {
+    pub(super) fn login(&self, user: &str, mechanism: SaslMechanism) -> Option<PasswordLogin> {
         let is_configured = self.configured.is_some_and(|own| own.by_user.contains_key(user));
         PasswordLogin::new(self.image, user, mechanism).filter(|_| !is_configured)
     }

@@ -24,12 +24,12 @@ pub(super) struct Seat {
 }
 
 impl WaitingRoom {
-    pub fn new(capacity: usize) -> WaitingRoom {
+    pub(super) fn new(capacity: usize) -> WaitingRoom {
         WaitingRoom { capacity, free: Arc::new(Semaphore::new(capacity)), waiting: Mutex::default() }
     }
 
     /// Waits until an evicted connection has left, so that a fast accept loop cannot pile up descriptors.
-    pub async fn enter(&self, address: IpAddr) -> Seat {
+    pub(super) async fn enter(&self, address: IpAddr) -> Seat {
         let evicted = self.make_room(address);
         Seat { evicted, _permit: Arc::clone(&self.free).acquire_owned().await.expect("the semaphore is never closed") }
     }

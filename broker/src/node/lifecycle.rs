@@ -45,7 +45,7 @@ use crate::replication::replica_fetcher::ReplicaFetcherManager;
 use crate::replication::{follower_lease, isr, probes};
 
 /// The state and the tasks of a running broker.
-pub struct BrokerLifecycle {
+pub(crate) struct BrokerLifecycle {
     pub services: Arc<Services>,
     pub ready: watch::Sender<Readiness>,
     pub stop: CancellationToken,
@@ -59,7 +59,7 @@ pub struct BrokerLifecycle {
 }
 
 impl BrokerLifecycle {
-    pub fn new(
+    pub(crate) fn new(
         services: Arc<Services>,
         ready: watch::Sender<Readiness>,
         stop: CancellationToken,
@@ -75,7 +75,7 @@ impl BrokerLifecycle {
         })
     }
 
-    pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
+    pub(crate) fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.lease.lock().expect("no code panics while it holds this lock").epoch()
     }
 
@@ -84,7 +84,7 @@ impl BrokerLifecycle {
     ///
     /// # Errors
     /// The directories cannot be used, or the coordinator refuses this broker permanently.
-    pub async fn begin(
+    pub(crate) async fn begin(
         self: &Arc<Self>,
         disk: Arc<dyn Disk>,
         opened: Option<LogDirs>,
@@ -305,7 +305,7 @@ async fn next_item<T>(stream: &mut tonic::Streaming<T>, outage: &Lasting) -> Res
 ///
 /// # Errors
 /// As [`LogDirs::open`].
-pub fn open_dirs(
+pub(crate) fn open_dirs(
     disk: Arc<dyn Disk>,
     config: &BrokerConfig,
     identity: &Identity,

@@ -25,7 +25,7 @@ use crate::partition::writer::PartitionWriter;
 use crate::transport::open_files;
 
 /// Runs until `stop`.
-pub async fn run(
+pub(crate) async fn run(
     services: Arc<Services>,
     dirs: Arc<LogDirs>,
     ready: watch::Sender<Readiness>,

@@ -13,7 +13,7 @@ use super::topic_metrics;
 use crate::api::services::Services;
 use crate::machine::api::history::{GroupTopic, THROUGHPUT_INTERVAL_MS, Totals};
 
-pub async fn run(services: Arc<Services>, stop: CancellationToken) {
+pub(super) async fn run(services: Arc<Services>, stop: CancellationToken) {
     stop.run_until_cancelled(sample(&services)).await;
 }
 

@@ -10,7 +10,7 @@ use crate::api::services::Services;
 use crate::partition::disk::log_dirs::LogDirs;
 
 /// Closes every log and marks the directories clean. Blocks on nothing but disks.
-pub async fn close_logs(services: &Arc<Services>, dirs: &Arc<LogDirs>, broker_epoch: Option<BrokerEpoch>) {
+pub(crate) async fn close_logs(services: &Arc<Services>, dirs: &Arc<LogDirs>, broker_epoch: Option<BrokerEpoch>) {
     let mut high_watermarks: Vec<OffsetCheckpoint> = dirs.all().iter().map(|_| Default::default()).collect();
     let mut logs = Vec::new();
     for partition in services.partitions.all() {

@@ -49,7 +49,7 @@ impl AppendOutcome {
 
 /// Collects the outcomes of one request's batches.
 #[derive(Debug)]
-pub struct Acks {
+pub(crate) struct Acks {
     left: AtomicUsize,
     outcomes: Mutex<Vec<Option<AppendOutcome>>>,
     waker: AtomicWaker,
@@ -73,7 +73,7 @@ pub struct Ack {
 
 impl Acks {
     /// Returns the collector, and an [`Ack`] for each of `count` partitions in order.
-    pub fn new(count: usize) -> (Arc<Acks>, impl Iterator<Item = Ack>) {
+    pub(crate) fn new(count: usize) -> (Arc<Acks>, impl Iterator<Item = Ack>) {
         let acks = Arc::new(Acks {
             left: AtomicUsize::new(count),
             outcomes: Mutex::new(vec![None; count]),
@@ -94,11 +94,11 @@ impl Acks {
         (acks, handles)
     }
 
-    pub fn is_done(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         self.left.load(Ordering::Acquire) == 0
     }
 
-    pub fn poll_done(&self, context: &Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_done(&self, context: &Context<'_>) -> Poll<()> {
         if self.is_done() {
             return Poll::Ready(());
         }
@@ -108,7 +108,7 @@ impl Acks {
     }
 
     /// Takes the outcomes. A batch that has none yet fails with `missing`.
-    pub fn take(&self, missing: ErrorCode) -> Vec<AppendOutcome> {
+    pub(crate) fn take(&self, missing: ErrorCode) -> Vec<AppendOutcome> {
         let mut outcomes = self.outcomes.lock().expect("no code panics while it holds this lock");
         let taken = std::mem::take(&mut *outcomes).into_iter();
         taken.map(|outcome| outcome.unwrap_or_else(|| AppendOutcome::failed(missing))).collect()

@@ -41,12 +41,12 @@ struct Urgency {
 }
 
 impl LogCleaner {
-    pub fn new(manager: Arc<ReplicaManager>) -> LogCleaner {
+    pub(crate) fn new(manager: Arc<ReplicaManager>) -> LogCleaner {
         LogCleaner { manager, queue: Vec::new(), running: JoinSet::new() }
     }
 
     /// Returns after `stop`, once the running passes have removed their files.
-    pub async fn run(mut self, stop: CancellationToken) {
+    pub(crate) async fn run(mut self, stop: CancellationToken) {
         stop.run_until_cancelled(self.schedule()).await;
         self.manager.cleaner.stop.cancel();
         while self.running.join_next().await.is_some() {}

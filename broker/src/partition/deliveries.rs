@@ -25,11 +25,11 @@ impl Deliveries {
         is_change
     }
 
-    pub fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.0.load(Ordering::SeqCst) & PAUSED != 0
     }
 
-    pub fn are_in_flight(&self) -> bool {
+    pub(crate) fn are_in_flight(&self) -> bool {
         self.0.load(Ordering::SeqCst) & !PAUSED != 0
     }
 
@@ -41,14 +41,14 @@ impl Deliveries {
 
 impl Delivering {
     /// For a fetch that may lock records. `None` during a pause.
-    pub fn begin(partition: &Arc<Partition>) -> Option<Delivering> {
+    pub(crate) fn begin(partition: &Arc<Partition>) -> Option<Delivering> {
         let state = &partition.deliveries.0;
         let add = |old: u64| (old & PAUSED == 0).then_some(old + 1);
         state.try_update(Ordering::SeqCst, Ordering::SeqCst, add).ok().map(|_| Delivering(Arc::clone(partition)))
     }
 
     /// For records that are already locked.
-    pub fn extend(partition: &Arc<Partition>) -> Delivering {
+    pub(crate) fn extend(partition: &Arc<Partition>) -> Delivering {
         partition.deliveries.0.fetch_add(1, Ordering::SeqCst);
         Delivering(Arc::clone(partition))
     }

@@ -5,7 +5,7 @@
 use thalweg_model::ErrorCode;
 use thalweg_storage::{AppendError, LogError, OpenError, ProducerError, ReadError};
 
-pub fn append(error: &AppendError) -> ErrorCode {
+pub(crate) fn append(error: &AppendError) -> ErrorCode {
     match error {
         AppendError::Producer(error) => producer(error),
         AppendError::BatchTooLarge { .. } => ErrorCode::RecordListTooLarge,
@@ -23,14 +23,14 @@ fn producer(error: &ProducerError) -> ErrorCode {
     }
 }
 
-pub fn read(error: &ReadError) -> ErrorCode {
+pub(crate) fn read(error: &ReadError) -> ErrorCode {
     match error {
         ReadError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
         ReadError::Corrupt { .. } | ReadError::Io(_) => ErrorCode::KafkaStorageError,
     }
 }
 
-pub fn log(error: &LogError) -> ErrorCode {
+pub(crate) fn log(error: &LogError) -> ErrorCode {
     match error {
         LogError::LogDirOffline => ErrorCode::KafkaStorageError,
         LogError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
@@ -38,7 +38,7 @@ pub fn log(error: &LogError) -> ErrorCode {
     }
 }
 
-pub fn open(error: &OpenError) -> ErrorCode {
+pub(crate) fn open(error: &OpenError) -> ErrorCode {
     match error {
         OpenError::Corrupt { .. }
         | OpenError::UnfinishedCompaction { .. }

@@ -45,12 +45,12 @@ pub(crate) enum Cause {
 }
 
 impl Holds {
-    pub fn has_groups(&self) -> bool {
+    pub(crate) fn has_groups(&self) -> bool {
         self.state().is_some()
     }
 
     /// For the writer, together with the topic's configuration: one request may name a group and lower `retention.ms`.
-    pub fn set_groups(&self, groups: Vec<String>) {
+    pub(crate) fn set_groups(&self, groups: Vec<String>) {
         let mut state = self.state();
         if groups.is_empty() {
             *state = None;
@@ -60,14 +60,14 @@ impl Holds {
     }
 
     /// The first objects that retention has kept. They date a hold without a request to the bucket.
-    pub fn set_oldest_objects(&self, entries: &[ObjectEntry]) {
+    pub(crate) fn set_oldest_objects(&self, entries: &[ObjectEntry]) {
         if let Some(state) = self.state().as_mut() {
             state.oldest_objects = entries.to_vec();
         }
     }
 
     /// What [`Partition::report_holds`] returned last.
-    pub fn last_report(&self) -> Vec<GroupHold> {
+    pub(crate) fn last_report(&self) -> Vec<GroupHold> {
         self.state().as_ref().map(|state| state.last_report.clone()).unwrap_or_default()
     }
 

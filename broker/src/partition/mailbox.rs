@@ -8,7 +8,7 @@ use tokio::sync::Semaphore;
 /// Messages in the order of arrival. Only those that clients cause count against the bound; of the others, a partition
 /// has one in flight.
 #[derive(Debug)]
-pub struct Mailbox<M> {
+pub(crate) struct Mailbox<M> {
     inner: Mutex<Inner<M>>,
     arrived: Condvar,
     room: Semaphore,
@@ -25,7 +25,7 @@ struct Inner<M> {
 
 impl<M> Mailbox<M> {
     /// `bound`: how many messages of [`Mailbox::send_bounded`] may wait at a time.
-    pub fn new(bound: usize) -> Mailbox<M> {
+    pub(crate) fn new(bound: usize) -> Mailbox<M> {
         Mailbox {
             inner: Mutex::new(Inner { messages: Vec::new(), sleeping: false, nudged: false, closed: false }),
             arrived: Condvar::new(),
@@ -34,7 +34,7 @@ impl<M> Mailbox<M> {
     }
 
     /// Drops the message if the worker is gone.
-    pub fn send(&self, message: M) {
+    pub(crate) fn send(&self, message: M) {
         let mut inner = self.inner.lock().expect("no code panics while it holds this lock");
         if inner.closed {
             return;
@@ -50,13 +50,13 @@ impl<M> Mailbox<M> {
     }
 
     /// Whether the worker sleeps and its queue is empty.
-    pub fn is_asleep(&self) -> bool {
+    pub(crate) fn is_asleep(&self) -> bool {
         let inner = self.inner.lock().expect("no code panics while it holds this lock");
         inner.sleeping && inner.messages.is_empty()
     }
 
     /// Wakes the worker without a message.
-    pub fn nudge(&self) {
+    pub(crate) fn nudge(&self) {
         let mut inner = self.inner.lock().expect("no code panics while it holds this lock");
         inner.nudged = true;
         let wake = std::mem::take(&mut inner.sleeping);
@@ -67,14 +67,14 @@ impl<M> Mailbox<M> {
     }
 
     /// Waits for room, then sends. The receiver must call [`Mailbox::made_room`] for this message.
-    pub async fn send_bounded(&self, message: M) {
+    pub(crate) async fn send_bounded(&self, message: M) {
         if let Ok(permit) = self.room.acquire().await {
             permit.forget();
             self.send(message);
         }
     }
 
-    pub fn made_room(&self, count: usize) {
+    pub(crate) fn made_room(&self, count: usize) {
         if count > 0 {
             self.room.add_permits(count);
         }
@@ -82,7 +82,7 @@ impl<M> Mailbox<M> {
 
     /// Swaps all queued messages into `taken`, which must be empty. Sleeps for at most `patience` until a message or a
     /// nudge arrives.
-    pub fn take(&self, taken: &mut Vec<M>, patience: Option<Duration>) {
+    pub(crate) fn take(&self, taken: &mut Vec<M>, patience: Option<Duration>) {
         let mut inner = self.inner.lock().expect("no code panics while it holds this lock");
         if inner.messages.is_empty() && patience != Some(Duration::ZERO) {
             inner.sleeping = true;
@@ -102,7 +102,7 @@ impl<M> Mailbox<M> {
     }
 
     /// Drops the queued messages and all later ones. The worker calls it when it ends.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         let left = {
             let mut inner = self.inner.lock().expect("no code panics while it holds this lock");
             inner.closed = true;

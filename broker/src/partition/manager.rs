@@ -50,7 +50,7 @@ pub struct ReplicaManager {
 }
 
 /// Lets a higher layer start a task that keeps only the [`ReplicaManager`].
-pub trait HasReplicaManager {
+pub(crate) trait HasReplicaManager {
     fn replica_manager(&self) -> Arc<ReplicaManager>;
 }
 

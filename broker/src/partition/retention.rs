@@ -96,7 +96,7 @@ pub(crate) struct CappedLogs(BTreeMap<u64, Offset>);
 
 impl CappedLogs {
     /// Checks those whose limit is full or whose start has moved. Followers need the second, because the limit may be open by then.
-    pub async fn check(&mut self, manager: &ReplicaManager) {
+    pub(crate) async fn check(&mut self, manager: &ReplicaManager) {
         let (before, began) = (std::mem::take(&mut self.0), manager.clock.mono());
         for (number, Capped { partition, is_full }) in capped(manager) {
             let start = partition.view().log_start_offset();

@@ -49,14 +49,14 @@ pub(crate) struct OpenTransaction {
 
 impl TxnBatch {
     /// Whether the producer uses KIP-890's second version: Produce adds the partition, and each transaction has a new epoch.
-    pub fn adds_partition(&self) -> bool {
+    pub(crate) fn adds_partition(&self) -> bool {
         self.produce_version >= 12
     }
 }
 
 impl TxnMarker {
     /// The append for a worker, and its outcome. The writer encodes the batch.
-    pub fn append_to(self, partition: Arc<Partition>) -> (Append, impl Future<Output = AppendOutcome>) {
+    pub(crate) fn append_to(self, partition: Arc<Partition>) -> (Append, impl Future<Output = AppendOutcome>) {
         let (acks, mut one) = Acks::new(1);
         let mut ack = one.next().expect("one acknowledgement was requested");
         ack.transactional = Some(Box::new(TxnWrite::Marker(self)));

@@ -15,7 +15,7 @@ thread_local! {
 }
 
 /// Runs `work`, and then wakes the tasks that it passed to [`wake`], after a panic too.
-pub fn deferred<T>(work: impl FnOnce() -> T) -> T {
+pub(super) fn deferred<T>(work: impl FnOnce() -> T) -> T {
     struct WakeAll;
     impl Drop for WakeAll {
         fn drop(&mut self) {
@@ -31,7 +31,7 @@ pub fn deferred<T>(work: impl FnOnce() -> T) -> T {
 }
 
 /// Wakes the registered task: at the end of [`deferred`] if it is called within that, and otherwise at once.
-pub fn wake(registered: &AtomicWaker) {
+pub(super) fn wake(registered: &AtomicWaker) {
     let Some(waker) = registered.take() else { return };
     if WAKERS.with_borrow(Option::is_none) {
         return waker.wake();

@@ -24,7 +24,7 @@ use crate::cluster::lease::LeaseCell;
 use crate::machine::image::Image;
 use crate::metrics::Metrics;
 
-pub use super::writer::{Append, RequiredAcks};
+pub(crate) use super::writer::{Append, RequiredAcks};
 
 /// Every worker thread of a broker.
 pub struct Workers {

@@ -75,23 +75,23 @@ pub(super) enum Message {
 }
 
 impl WorkerHandle {
-    pub fn new(mailbox_bound: usize, env: WorkerEnv) -> WorkerHandle {
+    pub(super) fn new(mailbox_bound: usize, env: WorkerEnv) -> WorkerHandle {
         let state = WorkerState { env, writers: Writers::default(), touched: Vec::new(), due: BTreeSet::new() };
         WorkerHandle { mailbox: Mailbox::new(mailbox_bound), state: Mutex::new(state) }
     }
 
     /// Locks the state for the worker thread.
-    pub fn state(&self) -> MutexGuard<'_, WorkerState> {
+    pub(super) fn state(&self) -> MutexGuard<'_, WorkerState> {
         self.state.lock().expect("a worker ends when a log of its own has panicked")
     }
 
     /// As [`WorkerHandle::state`], after a panic too.
-    pub fn state_after_panic(&self) -> MutexGuard<'_, WorkerState> {
+    pub(super) fn state_after_panic(&self) -> MutexGuard<'_, WorkerState> {
         self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     /// Handles a message as [`WorkerHandle::try_run_inline`] does.
-    pub fn try_control(self: &Arc<Self>, message: Message) -> Result<(), Message> {
+    pub(super) fn try_control(self: &Arc<Self>, message: Message) -> Result<(), Message> {
         self.try_run_inline(message, |state, message| {
             state.control(message, self);
         })
@@ -100,7 +100,7 @@ impl WorkerHandle {
     /// Runs `act` on the calling thread if the worker sleeps and its state is not locked. Otherwise returns `work`.
     ///
     /// The worker sleeps only after it has handled every message, so inline work never overtakes a thread's own messages.
-    pub fn try_run_inline<T>(self: &Arc<Self>, work: T, act: impl FnOnce(&mut WorkerState, T)) -> Result<(), T> {
+    pub(super) fn try_run_inline<T>(self: &Arc<Self>, work: T, act: impl FnOnce(&mut WorkerState, T)) -> Result<(), T> {
         let mut state = match self.state.try_lock() {
             Ok(state) if self.mailbox.is_asleep() => state,
             Ok(_) | Err(TryLockError::WouldBlock | TryLockError::Poisoned(_)) => return Err(work),
@@ -123,11 +123,11 @@ impl WorkerHandle {
 }
 
 impl WorkerState {
-    pub fn writer(&mut self, partition: &Partition) -> Option<&mut PartitionWriter> {
+    pub(super) fn writer(&mut self, partition: &Partition) -> Option<&mut PartitionWriter> {
         self.writers.get_mut(&partition.number).map(Box::as_mut)
     }
 
-    pub fn append(&mut self, appends: Vec<Append>) {
+    pub(super) fn append(&mut self, appends: Vec<Append>) {
         for append in appends {
             let number = append.partition.number;
             match self.writers.get_mut(&number) {
@@ -143,7 +143,7 @@ impl WorkerState {
     }
 
     /// Writes the enqueued batches, once per log, and starts the flushes that they need.
-    pub fn settle(&mut self, handle: &Arc<WorkerHandle>) {
+    pub(super) fn settle(&mut self, handle: &Arc<WorkerHandle>) {
         if self.touched.is_empty() {
             return;
         }
@@ -168,7 +168,7 @@ impl WorkerState {
         self.touched = touched;
     }
 
-    pub fn flushed(&mut self, outcomes: Vec<(u64, FlushOutcome)>, handle: &Arc<WorkerHandle>) {
+    pub(super) fn flushed(&mut self, outcomes: Vec<(u64, FlushOutcome)>, handle: &Arc<WorkerHandle>) {
         if outcomes.is_empty() {
             return;
         }
@@ -197,7 +197,7 @@ impl WorkerState {
     }
 
     /// Returns whether to stop.
-    pub fn control(&mut self, message: Message, handle: &Arc<WorkerHandle>) -> bool {
+    pub(super) fn control(&mut self, message: Message, handle: &Arc<WorkerHandle>) -> bool {
         match message {
             Message::Take(writer) => {
                 self.writers.insert(writer.partition().number, writer);
@@ -224,16 +224,16 @@ impl WorkerState {
         false
     }
 
-    pub fn now(&self) -> MonoTime {
+    pub(super) fn now(&self) -> MonoTime {
         self.env.clock.mono()
     }
 
     /// The time until the next flush deadline; `None` if there is none.
-    pub fn patience(&self) -> Option<Duration> {
+    pub(super) fn patience(&self) -> Option<Duration> {
         self.due.first().map(|(due, _)| due.since(self.now()))
     }
 
-    pub fn flush_due(&mut self, now: MonoTime, handle: &Arc<WorkerHandle>) {
+    pub(super) fn flush_due(&mut self, now: MonoTime, handle: &Arc<WorkerHandle>) {
         if self.due.first().is_none_or(|(due, _)| *due > now) {
             return;
         }
@@ -250,12 +250,12 @@ impl WorkerState {
     }
 
     /// Takes all of the worker's partitions offline, after a panic.
-    pub fn fail(&mut self) {
+    pub(super) fn fail(&mut self) {
         self.writers.values_mut().for_each(|writer| writer.fail());
     }
 
     /// Drops the remaining writers when the worker ends.
-    pub fn close(&mut self) {
+    pub(super) fn close(&mut self) {
         self.writers.clear();
     }
 

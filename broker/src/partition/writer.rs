@@ -44,7 +44,7 @@ mod tier;
 mod timing;
 mod transactions;
 
-pub use following::Copied;
+pub(crate) use following::Copied;
 pub(crate) use following::Fetched;
 pub(crate) use link::linked_refusal;
 pub(crate) use tier::{Restart, StepError, TierMetadata};
@@ -409,7 +409,7 @@ impl PartitionWriter {
 }
 
 /// Creates the replica's state machine for a log that was just opened.
-pub fn replica_of(node: NodeId, settings: ReplicaSettings, partition: &Partition) -> Replica {
+pub(crate) fn replica_of(node: NodeId, settings: ReplicaSettings, partition: &Partition) -> Replica {
     Replica::new(node, settings, ends_of(partition), partition.high_watermark())
 }
 

@@ -19,7 +19,7 @@ use crate::partition::replication::isr_queue::{Outgoing, ProposalQueue};
 use crate::partition::writer::PartitionWriter;
 
 /// Sends the queued proposals. Those that arrive during a call share the next one.
-pub async fn run(broker: Arc<impl HasReplicaManager>, mut queue: ProposalQueue) {
+pub(crate) async fn run(broker: Arc<impl HasReplicaManager>, mut queue: ProposalQueue) {
     let manager = broker.replica_manager();
     let mut backoff = Backoff::from_millis(20, 1_000);
     while let Some(first) = queue.recv().await {

@@ -2,9 +2,9 @@
 
 pub(crate) mod follower_lease;
 pub(crate) mod hanging_txns;
-pub mod isr;
+pub(crate) mod isr;
 pub(crate) mod probes;
-pub mod reconcile;
-pub mod repair;
-pub mod replica_fetcher;
+pub(crate) mod reconcile;
+pub(crate) mod repair;
+pub(crate) mod replica_fetcher;
 pub(crate) mod txn_markers;

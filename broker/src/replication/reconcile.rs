@@ -31,7 +31,7 @@ use crate::partition::partitions::Partition;
 use crate::partition::writer::{Configuration, PartitionWriter, TierMetadata};
 
 /// Owner of the set of local partitions.
-pub struct Reconciler {
+pub(crate) struct Reconciler {
     manager: Arc<ReplicaManager>,
     dirs: Arc<LogDirs>,
     /// The logs that were found at the start and that the image has not claimed yet. A partition has several if a
@@ -65,7 +65,7 @@ struct Wanted {
 
 impl Reconciler {
     /// `registered_at`: the index of this run's registration.
-    pub fn new(
+    pub(crate) fn new(
         broker: Arc<impl HasReplicaManager>,
         dirs: Arc<LogDirs>,
         found: Vec<FoundLog>,
@@ -347,7 +347,7 @@ impl Reconciler {
 }
 
 /// The configuration of a topic's logs on this broker.
-pub fn log_config(manager: &ReplicaManager, config: &TopicConfig) -> LogConfig {
+pub(crate) fn log_config(manager: &ReplicaManager, config: &TopicConfig) -> LogConfig {
     LogConfig {
         producer_id_expiration_ms: manager.config.properties.read(keys::PRODUCER_ID_EXPIRATION_MS.in_ms()),
         ..LogConfig::from_topic(config)

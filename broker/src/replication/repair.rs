@@ -38,7 +38,7 @@ pub(super) struct ReplicaRepair {
 }
 
 impl ReplicaRepair {
-    pub fn new(manager: Arc<ReplicaManager>, dirs: Arc<LogDirs>) -> ReplicaRepair {
+    pub(super) fn new(manager: Arc<ReplicaManager>, dirs: Arc<LogDirs>) -> ReplicaRepair {
         ReplicaRepair {
             manager,
             dirs,
@@ -51,7 +51,7 @@ impl ReplicaRepair {
     }
 
     /// Takes the next step for each damaged replica. Returns the partitions whose logs can be opened or created now.
-    pub fn step(&mut self, image: &Image) -> Vec<TopicPartition> {
+    pub(super) fn step(&mut self, image: &Image) -> Vec<TopicPartition> {
         self.withdraw(image);
         let done = self.start_jobs(image);
         if !done.is_empty() {
@@ -64,7 +64,7 @@ impl ReplicaRepair {
     }
 
     /// Takes the logs that failed on a disk that works from their workers, and closes them in the background.
-    pub async fn close_failed(&mut self) {
+    pub(super) async fn close_failed(&mut self) {
         let partitions = &self.manager.partitions;
         let mut causes = std::mem::take(&mut partitions.integrity.state().failed);
         let works = |partition: &Partition| self.dirs.at(&partition.dir).is_some_and(|dir| !dir.is_offline());

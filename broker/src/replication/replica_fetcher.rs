@@ -43,7 +43,7 @@ use crate::transport::on_wake::OnWake;
 use crate::transport::peer::{Peer, PeerError};
 
 /// The fetchers of this broker, one per leader that it has followed and that is still in the cluster.
-pub struct ReplicaFetcherManager {
+pub(crate) struct ReplicaFetcherManager {
     manager: Arc<ReplicaManager>,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -127,7 +127,7 @@ enum FetchError {
 
 impl ReplicaFetcherManager {
     /// Each fetcher is one of `tasks`, until `stop`.
-    pub fn new(
+    pub(crate) fn new(
         broker: Arc<impl HasReplicaManager>,
         tasks: TaskTracker,
         stop: CancellationToken,
@@ -137,7 +137,7 @@ impl ReplicaFetcherManager {
     }
 
     /// A link to the fetcher for `leader`. Starts the fetcher if there is none.
-    pub fn link(&mut self, leader: NodeId) -> FetchLink {
+    pub(crate) fn link(&mut self, leader: NodeId) -> FetchLink {
         let (manager, tasks, stop) = (&self.manager, &self.tasks, &self.stop);
         let start = || {
             let events = Events::new();

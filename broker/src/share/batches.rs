@@ -15,7 +15,7 @@ use super::queue::Queue;
 use crate::partition::manager::ReplicaManager;
 
 /// Reads the batches of one queue for one step of a fetch, and bounds the work of that step.
-pub struct BatchReader<'a> {
+pub(crate) struct BatchReader<'a> {
     manager: &'a ReplicaManager,
     cache: &'a BatchCache,
     queue: &'a Queue,
@@ -25,24 +25,29 @@ pub struct BatchReader<'a> {
 }
 
 /// The log from a requested offset to `end_offset`.
-pub struct Stretch {
+pub(crate) struct Stretch {
     pub end_offset: Offset,
     /// `None` if the stretch holds no deliverable record.
     pub batch: Option<Arc<IndexedBatch>>,
 }
 
 impl<'a> BatchReader<'a> {
-    pub fn new(manager: &'a ReplicaManager, cache: &'a BatchCache, queue: &'a Queue, committed_only: bool) -> Self {
+    pub(crate) fn new(
+        manager: &'a ReplicaManager,
+        cache: &'a BatchCache,
+        queue: &'a Queue,
+        committed_only: bool,
+    ) -> Self {
         BatchReader { manager, cache, queue, committed_only, read_count: 0, loaded_bytes: 0 }
     }
 
     /// Whether the step has done enough, and must leave the rest to a later one.
-    pub fn is_exhausted(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.read_count >= READS_MAX || self.loaded_bytes >= LOADED_BYTES_MAX
     }
 
     /// `None` if `offset` is not readable yet, or is being downloaded from the bucket.
-    pub async fn read(&mut self, offset: Offset) -> Result<Option<Stretch>, ErrorCode> {
+    pub(crate) async fn read(&mut self, offset: Offset) -> Result<Option<Stretch>, ErrorCode> {
         self.read_count += 1;
         let owner = (self.queue.number, self.committed_only);
         if let Some(batch) = self.cache.find(owner, offset) {
@@ -77,7 +82,7 @@ impl<'a> BatchReader<'a> {
 
 /// The batches that the broker's ordered queues used last. Holds [`CACHE_BYTES_MAX`], or one larger batch.
 #[derive(Default)]
-pub struct BatchCache(Mutex<Cached>);
+pub(crate) struct BatchCache(Mutex<Cached>);
 
 #[derive(Default)]
 struct Cached {
@@ -130,7 +135,7 @@ impl BatchCache {
     }
 
     /// Called periodically. It frees the memory of idle queues, and ends the delivery of records that compaction has removed.
-    pub fn clear(&self) {
+    pub(crate) fn clear(&self) {
         let cached = std::mem::take(&mut *lock(&self.0));
         drop(cached);
     }

@@ -13,7 +13,7 @@ use crate::config::keys;
 use crate::partition::manager::ReplicaManager;
 
 /// Never returns. After an error, the next round repeats the report.
-pub async fn report_drained(manager: &ReplicaManager) {
+pub(crate) async fn report_drained(manager: &ReplicaManager) {
     let interval = manager.config.properties.read(keys::OFFSETS_RETENTION_CHECK_INTERVAL_MS);
     loop {
         tokio::time::sleep(interval.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;

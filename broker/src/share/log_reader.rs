@@ -19,7 +19,7 @@ use crate::partition::partitions::Partition;
 use crate::partition::tier::read::{Chunk, Miss, Outcomes, Place, TierReader, client_id};
 
 #[derive(Clone)]
-pub struct ReadRequest {
+pub(crate) struct ReadRequest {
     /// The batch that holds the last offset is read whole.
     pub offsets: Range<Offset>,
     pub bytes_max: usize,
@@ -28,13 +28,13 @@ pub struct ReadRequest {
     pub committed_only: bool,
 }
 
-pub struct LogRead {
+pub(crate) struct LogRead {
     pub scan: Scan,
     /// Those with deliverable records.
     pub batches: Vec<(BatchHeader, Bytes)>,
 }
 
-pub fn readable_end(partition: &Partition, committed_only: bool) -> Offset {
+pub(crate) fn readable_end(partition: &Partition, committed_only: bool) -> Offset {
     let visible = partition.visible();
     if committed_only { visible.last_stable_offset } else { visible.high_watermark }
 }
@@ -43,7 +43,7 @@ pub fn readable_end(partition: &Partition, committed_only: bool) -> Offset {
 ///
 /// The scan is empty while the records are downloaded from the bucket. The partition's waiters are signalled when they
 /// have arrived.
-pub async fn read(manager: &ReplicaManager, queue: &Queue, request: ReadRequest) -> Result<LogRead, ErrorCode> {
+pub(crate) async fn read(manager: &ReplicaManager, queue: &Queue, request: ReadRequest) -> Result<LogRead, ErrorCode> {
     let (partition, first) = (&queue.partition, request.offsets.start);
     let tier_reader = TierReader::new(manager, partition, client_id(&queue.group));
     loop {

@@ -1,13 +1,13 @@
 //! Runs the share partitions that this broker leads. A *queue* is one partition of one share group.
 
-pub mod batches;
-pub mod dead_letter_topic;
-pub mod expiry;
-pub mod log_reader;
-pub mod peers;
-pub mod queue;
-pub mod queues;
-pub mod store;
+pub(crate) mod batches;
+pub(crate) mod dead_letter_topic;
+pub(crate) mod expiry;
+pub(crate) mod log_reader;
+pub(crate) mod peers;
+pub(crate) mod queue;
+pub(crate) mod queues;
+pub(crate) mod store;
 
 use std::sync::{Mutex, MutexGuard};
 

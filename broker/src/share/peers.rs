@@ -1,3 +1,3 @@
 //! Identifies the requests that brokers send each other about share partitions.
 
-pub const CLIENT_ID: &str = "thalweg-share";
+pub(crate) const CLIENT_ID: &str = "thalweg-share";

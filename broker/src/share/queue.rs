@@ -17,7 +17,7 @@ use crate::partition::fetch::delayed::FetchWaiters;
 use crate::partition::partitions::Partition;
 
 /// Loading, then active, then closed. A closed queue is replaced, never reopened.
-pub struct Queue {
+pub(crate) struct Queue {
     /// No other queue of this process has it.
     pub(super) number: u64,
     pub group: Arc<str>,
@@ -48,7 +48,7 @@ pub struct Queue {
 
 /// The queues that wait for one task. A queue is listed at most once.
 #[derive(Default)]
-pub struct WorkList {
+pub(crate) struct WorkList {
     queues: Mutex<Vec<Arc<Queue>>>,
     added: Notify,
 }
@@ -82,12 +82,12 @@ impl Queue {
     }
 
     /// `None` unless the queue is active.
-    pub fn read<T>(&self, read: impl FnOnce(&SharePartition) -> T) -> Option<T> {
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&SharePartition) -> T) -> Option<T> {
         lock(&self.machine).as_ref().map(read)
     }
 
     /// Changes the machine, schedules its write and wakes the requests that can proceed. `None` unless the queue is active.
-    pub fn update<T>(self: &Arc<Self>, update: impl FnOnce(&mut SharePartition) -> T) -> Option<T> {
+    pub(crate) fn update<T>(self: &Arc<Self>, update: impl FnOnce(&mut SharePartition) -> T) -> Option<T> {
         let mut guard = lock(&self.machine);
         let machine = guard.as_mut()?;
         let next = |machine: &SharePartition| machine.wanted(Offset::ZERO, 1).map_or(i64::MAX, |next| next.start.0);
@@ -134,12 +134,12 @@ impl Queue {
         self.waiters.signal();
     }
 
-    pub fn closed(&self) -> Option<ErrorCode> {
+    pub(crate) fn closed(&self) -> Option<ErrorCode> {
         self.durable.borrow().err()
     }
 
     /// Returns whether `version` became durable. If not, the queue is closed, and the version may or may not be stored.
-    pub async fn wait_durable(&self, version: Version, deadline: Instant) -> bool {
+    pub(crate) async fn wait_durable(&self, version: Version, deadline: Instant) -> bool {
         let mut durable = self.durable.subscribe();
         let reached = durable.wait_for(|durable| !durable.is_ok_and(|durable| durable < version));
         let is_durable = matches!(tokio::time::timeout_at(deadline, reached).await, Ok(Ok(durable)) if durable.is_ok());
@@ -159,11 +159,11 @@ impl Queue {
         }
     }
 
-    pub fn dead_letter_error(&self) -> Option<String> {
+    pub(crate) fn dead_letter_error(&self) -> Option<String> {
         lock(&self.dead_letter_error).clone()
     }
 
-    pub fn set_dead_letter_error(&self, error: Option<String>) {
+    pub(crate) fn set_dead_letter_error(&self, error: Option<String>) {
         *lock(&self.dead_letter_error) = error;
     }
 }
@@ -190,15 +190,15 @@ impl WorkList {
     }
 }
 
-pub fn with_config<T>(cluster: &ClusterContext, group: &str, read: impl FnOnce(&GroupConfig<'_>) -> T) -> T {
+pub(crate) fn with_config<T>(cluster: &ClusterContext, group: &str, read: impl FnOnce(&GroupConfig<'_>) -> T) -> T {
     read(&GroupConfig::new(&cluster.image(), &cluster.config.properties, cluster.node_id(), group))
 }
 
-pub fn moment(cluster: &ClusterContext) -> Moment {
+pub(crate) fn moment(cluster: &ClusterContext) -> Moment {
     Moment { mono: cluster.clock.mono(), wall: cluster.clock.bounds() }
 }
 
-pub fn rules(cluster: &ClusterContext, group: &str) -> Rules {
+pub(crate) fn rules(cluster: &ClusterContext, group: &str) -> Rules {
     with_config(cluster, group, |config| Rules {
         lock_duration_ms: config.read(group_keys::SHARE_RECORD_LOCK_DURATION_MS).unsigned_abs(),
         delivery_count_max: config.read(group_keys::SHARE_DELIVERY_COUNT_LIMIT) as u32,

@@ -20,7 +20,7 @@ use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
 
 /// Lock order: `sessions`, `queues`, a queue's machine.
-pub struct Queues {
+pub(crate) struct Queues {
     sessions: Mutex<ShareSessions<Connection>>,
     queues: Mutex<BTreeMap<QueueKey, Arc<Queue>>>,
     opened: Notify,
@@ -35,10 +35,10 @@ pub struct Queues {
 type QueueKey = (Arc<str>, PartitionId);
 
 /// Refers to a value that is dropped with the connection.
-pub type Connection = Weak<dyn Any + Send + Sync>;
+pub(crate) type Connection = Weak<dyn Any + Send + Sync>;
 
 impl Queues {
-    pub fn new(session_count_max: usize, clock: Clock) -> Queues {
+    pub(crate) fn new(session_count_max: usize, clock: Clock) -> Queues {
         Queues {
             sessions: Mutex::new(ShareSessions::new(session_count_max)),
             queues: Mutex::default(),
@@ -52,7 +52,7 @@ impl Queues {
     }
 
     /// Checks a request's session epoch, and lets it update the session.
-    pub fn advance_session<T>(
+    pub(crate) fn advance_session<T>(
         &self,
         member: &Member,
         epoch: i32,
@@ -76,12 +76,12 @@ impl Queues {
         sessions.advance(member, epoch, connection).map(update)
     }
 
-    pub fn served(&self, member: &Member, id: PartitionId) {
+    pub(crate) fn served(&self, member: &Member, id: PartitionId) {
         lock(&self.sessions).served(member, id);
     }
 
     /// Also releases the member's records.
-    pub fn end_session(&self, member: &Member) {
+    pub(crate) fn end_session(&self, member: &Member) {
         self.remove_session(&mut lock(&self.sessions), member);
     }
 
@@ -93,12 +93,17 @@ impl Queues {
         }
     }
 
-    pub fn find(&self, group: &Arc<str>, id: PartitionId) -> Option<Arc<Queue>> {
+    pub(crate) fn find(&self, group: &Arc<str>, id: PartitionId) -> Option<Arc<Queue>> {
         lock(&self.queues).get(&(Arc::clone(group), id)).cloned()
     }
 
     /// The queue of a partition that this broker leads. It may still be loading.
-    pub fn open(&self, manager: &ReplicaManager, group: &Arc<str>, id: PartitionId) -> Result<Arc<Queue>, ErrorCode> {
+    pub(crate) fn open(
+        &self,
+        manager: &ReplicaManager,
+        group: &Arc<str>,
+        id: PartitionId,
+    ) -> Result<Arc<Queue>, ErrorCode> {
         let (partition, epoch) = led_partition(manager, id)?;
         let key = (Arc::clone(group), id);
         let mut queues = lock(&self.queues);
@@ -124,7 +129,7 @@ impl Queues {
     }
 
     /// Returns once there is a session or a queue.
-    pub async fn wait_for_use(&self) {
+    pub(crate) async fn wait_for_use(&self) {
         while lock(&self.sessions).count() == 0 && lock(&self.queues).is_empty() {
             self.opened.notified().await;
         }
@@ -132,7 +137,7 @@ impl Queues {
 
     /// Ends disconnected sessions, expires locks and delays, advances the handovers that wait for workers, and drops closed
     /// queues. Returns the queues with dead letters to write.
-    pub fn sweep(&self, manager: &ReplicaManager) -> Vec<Arc<Queue>> {
+    pub(crate) fn sweep(&self, manager: &ReplicaManager) -> Vec<Arc<Queue>> {
         let (metrics, now) = (&manager.metrics.shares, manager.clock.mono());
         let mut sessions = lock(&self.sessions);
         for member in sessions.members_with(is_closed) {
@@ -170,7 +175,7 @@ impl Queues {
     }
 
     /// Closes the queues that have been idle since the last call, and checks that the others were not reset or deleted.
-    pub fn close_idle(&self) {
+    pub(crate) fn close_idle(&self) {
         self.batches.clear();
         for queue in self.all() {
             let is_settled = queue.read(|machine| {
@@ -200,7 +205,7 @@ impl Drop for Queues {
     }
 }
 
-pub fn led_partition(
+pub(crate) fn led_partition(
     manager: &ReplicaManager,
     (topic, index): PartitionId,
 ) -> Result<(Arc<Partition>, LeaderEpoch), ErrorCode> {

@@ -24,7 +24,7 @@ use crate::partition::partitions::Partition;
 use crate::partition::tier::read::{Goal, TierReader, client_id};
 
 /// Never returns.
-pub async fn run_claims(manager: &ReplicaManager, queues: &Queues) {
+pub(crate) async fn run_claims(manager: &ReplicaManager, queues: &Queues) {
     let batches = futures_util::stream::repeat(()).then(|()| queues.claims.take());
     let claim_all = |batch: Vec<Arc<Queue>>| async move {
         for chunk in batch.chunks(CLAIMS_PER_CALL_MAX) {
@@ -83,7 +83,7 @@ async fn load(
 
 /// The end of the records that this log has in common with the log that `state` describes. Below the local start, it is an
 /// upper bound.
-pub fn valid_end(partition: &Partition, state: &v1::ShareState) -> Offset {
+pub(crate) fn valid_end(partition: &Partition, state: &v1::ShareState) -> Offset {
     let epoch = (state.leader_epoch >= 0).then_some(LeaderEpoch(state.leader_epoch));
     let end = epoch.and_then(|epoch| partition.view().epoch_end_offset(epoch));
     end.map_or_else(|| partition.view().log_end_offset(), |(_, end)| end)
@@ -113,7 +113,7 @@ async fn first_offset(manager: &ReplicaManager, queue: &Queue, committed_only: b
 }
 
 /// Never returns. One call is in flight at a time, so batches grow with the load.
-pub async fn run_writes(manager: &ReplicaManager, queues: &Queues) {
+pub(crate) async fn run_writes(manager: &ReplicaManager, queues: &Queues) {
     loop {
         let waiting = queues.writes.take().await;
         let taken_at = moment(manager);

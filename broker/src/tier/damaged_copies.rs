@@ -20,7 +20,7 @@ pub(crate) struct BucketChecks(BTreeMap<PathBuf, AbortOnDropHandle<bool>>);
 impl BucketChecks {
     /// Whether the bucket has all uploaded records of the `partitions` to which the copy at `path` may belong. `None`:
     /// ask again later.
-    pub fn is_whole(
+    pub(crate) fn is_whole(
         &mut self,
         manager: &Arc<ReplicaManager>,
         path: &Path,

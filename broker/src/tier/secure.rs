@@ -75,20 +75,20 @@ pub(crate) async fn whole_log(
 }
 
 impl<'a> Securing<'a> {
-    pub fn new(manager: &'a ReplicaManager, log: Log, head: &'a BucketHead) -> Securing<'a> {
+    pub(crate) fn new(manager: &'a ReplicaManager, log: Log, head: &'a BucketHead) -> Securing<'a> {
         Securing { manager, log, head, deadline: None }
     }
 
-    pub fn of(manager: &'a ReplicaManager, partition: &Arc<Partition>, head: &'a BucketHead) -> Securing<'a> {
+    pub(crate) fn of(manager: &'a ReplicaManager, partition: &Arc<Partition>, head: &'a BucketHead) -> Securing<'a> {
         Securing::new(manager, Log::Replica(Arc::clone(partition)), head)
     }
 
-    pub fn until(self, deadline: Instant) -> Securing<'a> {
+    pub(crate) fn until(self, deadline: Instant) -> Securing<'a> {
         Securing { deadline: Some(deadline), ..self }
     }
 
     /// Confirms the owner (S9), and returns whether [`Securing::secure`] reaches the end of `offsets`.
-    pub async fn all(&self, offsets: Range<Offset>) -> Result<bool, SecureError> {
+    pub(crate) async fn all(&self, offsets: Range<Offset>) -> Result<bool, SecureError> {
         let late = |_| BucketError::Unavailable("it did not name its owner in time".to_owned());
         timeout(OWNER_WAIT, self.manager.confirm_owner()).await.map_err(late)??;
         let held = self.secure(offsets.clone()).await;
@@ -97,7 +97,7 @@ impl<'a> Securing<'a> {
     }
 
     /// Counts the copies that the leader has yet to list. `offsets` lie within the head's.
-    pub async fn secure(&self, offsets: Range<Offset>) -> Result<Held, SecureError> {
+    pub(crate) async fn secure(&self, offsets: Range<Offset>) -> Result<Held, SecureError> {
         if let Some(held) = self.listed(offsets.clone()).await? {
             return Ok(held);
         }
@@ -106,7 +106,7 @@ impl<'a> Securing<'a> {
     }
 
     /// `None` unless readers of the head find all of `offsets`.
-    pub async fn listed(&self, offsets: Range<Offset>) -> Result<Option<Held>, SecureError> {
+    pub(crate) async fn listed(&self, offsets: Range<Offset>) -> Result<Option<Held>, SecureError> {
         match survey::evidence(&self.objects()?, self.head, offsets.clone()).await? {
             Some(entries) => Ok(Some(self.readable(&entries, offsets).await?)),
             None => Ok(None),
@@ -114,7 +114,7 @@ impl<'a> Securing<'a> {
     }
 
     /// Reads from each of the `entries` that has some of `offsets`.
-    pub async fn readable(&self, entries: &[ObjectEntry], offsets: Range<Offset>) -> Result<Held, BucketError> {
+    pub(crate) async fn readable(&self, entries: &[ObjectEntry], offsets: Range<Offset>) -> Result<Held, BucketError> {
         let mut within = entries.to_vec();
         within.retain(|entry| entry.base_offset.max(offsets.start.0) < entry.end_offset.min(offsets.end.0));
         self.objects()?.check_readable(&within).await?;
@@ -123,7 +123,7 @@ impl<'a> Securing<'a> {
     }
 
     /// As [`Securing::secure`] for a caller that deletes nothing, and so needs no reads.
-    pub async fn replace_missing(&self, offsets: Range<Offset>) -> Result<(), SecureError> {
+    pub(crate) async fn replace_missing(&self, offsets: Range<Offset>) -> Result<(), SecureError> {
         if survey::evidence(&self.objects()?, self.head, offsets.clone()).await?.is_none() {
             self.repair(offsets).await?;
         }
@@ -131,7 +131,7 @@ impl<'a> Securing<'a> {
     }
 
     /// Uploads those of `offsets` that only the log has, and returns what the bucket holds afterwards.
-    pub async fn repair(&self, offsets: Range<Offset>) -> Result<Survey, SecureError> {
+    pub(crate) async fn repair(&self, offsets: Range<Offset>) -> Result<Survey, SecureError> {
         let survey = self.survey().await?;
         let runs = survey.to_copy(&self.local_log(), offsets);
         if runs.is_empty() || self.head.is_backup {
@@ -144,7 +144,7 @@ impl<'a> Securing<'a> {
         Ok(self.survey().await?)
     }
 
-    pub async fn survey(&self) -> Result<Survey, BucketError> {
+    pub(crate) async fn survey(&self) -> Result<Survey, BucketError> {
         let _slot = SURVEYS.acquire().await;
         Survey::take(&self.objects()?, self.head, self.loss_epoch()).await
     }
@@ -263,12 +263,12 @@ impl Log {
 }
 
 impl MovedLog {
-    pub fn new(log: PartitionLog, high_watermark: Offset) -> MovedLog {
+    pub(crate) fn new(log: PartitionLog, high_watermark: Offset) -> MovedLog {
         let (tp, topic_id, view) = (log.topic_partition().clone(), log.topic_id(), log.view());
         MovedLog { tp, topic_id, view, high_watermark, log: Mutex::new(Some(log)) }
     }
 
-    pub fn take(&self) -> Option<PartitionLog> {
+    pub(crate) fn take(&self) -> Option<PartitionLog> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }

@@ -31,21 +31,21 @@ struct Loaded {
 }
 
 impl Certificates {
-    pub fn load(files: ServerFiles, passwords: Option<Passwords>) -> Result<Arc<Certificates>, TlsError> {
+    pub(crate) fn load(files: ServerFiles, passwords: Option<Passwords>) -> Result<Arc<Certificates>, TlsError> {
         let loaded = ArcSwap::from_pointee(Loaded::read(&files, passwords.as_ref(), None)?);
         Ok(Arc::new(Certificates { files, passwords, loaded, rejected: ArcSwapOption::empty() }))
     }
 
-    pub fn current(&self) -> Arc<ServerConfig> {
+    pub(crate) fn current(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.loaded.load().served.config)
     }
 
     /// Whether clients refuse the certificate in use.
-    pub fn has_expired(&self) -> bool {
+    pub(crate) fn has_expired(&self) -> bool {
         self.loaded.load().served.expires_at < now()
     }
 
-    pub fn statuses(&self) -> Vec<FileStatus> {
+    pub(crate) fn statuses(&self) -> Vec<FileStatus> {
         let served = &self.loaded.load_full().served;
         let own = (self.files.identity.certificate.clone(), served.chain_expires_at);
         let client_ca = self.files.client_ca.clone().zip(served.client_ca_expires_at(now()));
@@ -55,7 +55,7 @@ impl Certificates {
     }
 
     /// Polls the files until it is cancelled. Files that do not load leave the previous ones in use.
-    pub async fn watch(self: Arc<Self>, listener: String) {
+    pub(crate) async fn watch(self: Arc<Self>, listener: String) {
         let failures = Lasting::new();
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;

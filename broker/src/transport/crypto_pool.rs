@@ -24,30 +24,33 @@ impl Default for CryptoPool {
 }
 
 impl CryptoPool {
-    pub fn new(thread_count: usize) -> CryptoPool {
+    pub(crate) fn new(thread_count: usize) -> CryptoPool {
         let queue = || Arc::new(Turns::new(thread_count, Order::NewestFirstAfter(ORDERED_WAIT_MAX)));
         CryptoPool { threads: Arc::new(Semaphore::new(thread_count)), hashes: queue(), handshakes: queue() }
     }
 
     /// As [`CryptoPool::run`], after a queue of its own, so that handshakes do not wait behind a burst of hashes.
-    pub async fn run_hash<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+    pub(crate) async fn run_hash<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         let _turn = self.hashes.take(Duration::ZERO).await;
         self.run(job).await
     }
 
     /// As [`CryptoPool::run`], after a queue of its own, so that handshakes that have begun end before new ones begin.
-    pub async fn begin_handshake<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+    pub(crate) async fn begin_handshake<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<T> {
         let _turn = self.handshakes.take(Duration::ZERO).await;
         self.run(job).await
     }
 
     /// How long the oldest job has waited, if the pool is overloaded.
-    pub fn backlog(&self) -> Option<Duration> {
+    pub(crate) fn backlog(&self) -> Option<Duration> {
         Some(self.hashes.delay().max(self.handshakes.delay())).filter(|delay| *delay >= ORDERED_WAIT_MAX)
     }
 
     /// Jobs start in the order of arrival. Cancellation drops a job that has not started.
-    pub async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
+    pub(crate) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         let permit = Arc::clone(&self.threads).acquire_owned().await.map_err(io::Error::other)?;
         let running = tokio::task::spawn_blocking(move || {
             let _permit = permit;

@@ -23,7 +23,7 @@ use super::spare_buffers::{self, Loan};
 
 /// The bytes that a connection has sent and the broker has not parsed yet.
 #[derive(Debug)]
-pub struct Input {
+pub(crate) struct Input {
     decoder: FrameDecoder,
     budget: ByteBudget,
     buffer: BytesMut,
@@ -42,7 +42,7 @@ pub struct Input {
 
 /// One request, whole.
 #[derive(Debug)]
-pub struct Frame {
+pub(crate) struct Frame {
     /// Without the size prefix.
     pub bytes: Bytes,
     pub share: BudgetShare,
@@ -50,7 +50,7 @@ pub struct Frame {
 
 /// Why nothing more can be read.
 #[derive(Debug, Error)]
-pub enum InputError {
+pub(crate) enum InputError {
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error(transparent)]
@@ -67,7 +67,7 @@ thread_local! {
 }
 
 impl Input {
-    pub fn new(frame_bytes_max: usize, budget: ByteBudget) -> Input {
+    pub(crate) fn new(frame_bytes_max: usize, budget: ByteBudget) -> Input {
         Input {
             decoder: FrameDecoder::new(frame_bytes_max),
             budget,
@@ -213,12 +213,12 @@ impl Input {
     }
 
     /// Whether the input has ended and every frame was taken.
-    pub fn is_exhausted(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.ended && self.buffer.is_empty()
     }
 
     /// Whether the input has ended. Some frames may still be buffered.
-    pub fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.ended
     }
 
@@ -275,7 +275,7 @@ impl Input {
 }
 
 /// Resolves, with an error, when the connection is reset or otherwise broken; never on an orderly end of input.
-pub async fn broken(stream: &TcpStream) -> io::Result<()> {
+pub(crate) async fn broken(stream: &TcpStream) -> io::Result<()> {
     stream.ready(Interest::ERROR).await?;
     Err(stream.take_error()?.unwrap_or_else(|| io::ErrorKind::ConnectionReset.into()))
 }

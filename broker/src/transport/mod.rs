@@ -2,11 +2,11 @@
 
 pub(crate) mod certificates;
 pub(crate) mod crypto_pool;
-pub mod frame_reader;
+pub(crate) mod frame_reader;
 pub(crate) mod on_wake;
-pub mod open_files;
-pub mod peer;
-pub mod request_budget;
+pub(crate) mod open_files;
+pub(crate) mod peer;
+pub(crate) mod request_budget;
 pub(crate) mod socket;
 mod spare_buffers;
 pub(crate) mod tls;

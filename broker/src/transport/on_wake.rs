@@ -22,7 +22,7 @@ struct Signal {
 }
 
 impl<F: Future + Unpin> OnWake<F> {
-    pub fn new(future: F) -> OnWake<F> {
+    pub(crate) fn new(future: F) -> OnWake<F> {
         OnWake { future, signal: Arc::new(Signal { is_woken: AtomicBool::new(true), task: AtomicWaker::new() }) }
     }
 }

@@ -27,7 +27,7 @@ use super::tls::TlsSession;
 use crate::machine::network::peer_claim::NODE_MARKER;
 
 /// Requests go out and answers come back in order.
-pub struct Peer {
+pub(crate) struct Peer {
     stream: Socket,
     input: Input,
     next_id: i32,
@@ -37,7 +37,7 @@ pub struct Peer {
 
 /// Why a connection is no longer usable.
 #[derive(Debug, Error)]
-pub enum PeerError {
+pub(crate) enum PeerError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
@@ -114,7 +114,12 @@ impl Peer {
     ///
     /// # Errors
     /// The connection is broken.
-    pub async fn send<Q: Request>(&mut self, version: i16, client_id: &str, request: &Q) -> Result<i32, PeerError> {
+    pub(crate) async fn send<Q: Request>(
+        &mut self,
+        version: i16,
+        client_id: &str,
+        request: &Q,
+    ) -> Result<i32, PeerError> {
         let id = self.next_id;
         self.next_id = self.next_id.wrapping_add(1);
         let mut out = BytesMut::with_capacity(REQUEST_BYTES_USUAL);
@@ -127,7 +132,7 @@ impl Peer {
     ///
     /// # Errors
     /// The connection is broken.
-    pub async fn next(&mut self) -> Result<Bytes, PeerError> {
+    pub(crate) async fn next(&mut self) -> Result<Bytes, PeerError> {
         match self.input.next(&self.stream).await? {
             Some(frame) => Ok(frame.bytes),
             None => Err(PeerError::Ended),

@@ -17,7 +17,7 @@ use super::spare_buffers::SpareBuffers;
 
 /// A bound on request bytes in memory. Clones share it.
 #[derive(Clone, Debug)]
-pub struct ByteBudget {
+pub(crate) struct ByteBudget {
     units: Arc<Semaphore>,
     unit_count: u32,
     small_units: Arc<Semaphore>,
@@ -52,7 +52,7 @@ pub(crate) enum RequestKind {
 }
 
 impl ByteBudget {
-    pub fn new(bytes: usize) -> ByteBudget {
+    pub(crate) fn new(bytes: usize) -> ByteBudget {
         let unit_count = u32::try_from(bytes / UNIT_BYTES).unwrap_or(u32::MAX).max(1);
         let semaphore = |count: u32| Arc::new(Semaphore::new(count as usize));
         ByteBudget {
@@ -69,7 +69,7 @@ impl ByteBudget {
 
     /// Waits for room. A request larger than the whole budget gets all of it, so that it runs alone instead of waiting
     /// for ever.
-    pub async fn take(&self, bytes: usize) -> BudgetShare {
+    pub(crate) async fn take(&self, bytes: usize) -> BudgetShare {
         BudgetShare::new(self.acquire(&self.units, self.units_of(bytes)).await, bytes)
     }
 

@@ -73,21 +73,21 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    pub fn new(tcp: TcpStream) -> Socket {
+    pub(crate) fn new(tcp: TcpStream) -> Socket {
         Socket { tcp, tls: None }
     }
 
     /// Passes all further traffic through `session`.
-    pub fn encrypt(&mut self, session: TlsSession) {
+    pub(crate) fn encrypt(&mut self, session: TlsSession) {
         self.tls = Some(Box::new(session));
     }
 
     /// Writes what needs no waiting and no encryption. The rest is for [`Socket::send`].
-    pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+    pub(crate) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         if self.tls.is_some() { Ok(0) } else { self.tcp.try_write(bytes) }
     }
 
-    pub async fn send(&self, parts: &[Part]) -> io::Result<Sent> {
+    pub(crate) async fn send(&self, parts: &[Part]) -> io::Result<Sent> {
         match &self.tls {
             None => send::send(&self.tcp, parts).await,
             Some(tls) => tls.send(&self.tcp, parts).await,
@@ -98,7 +98,7 @@ impl Socket {
     ///
     /// Unread input turns a plain close into a reset. The kernel then drops what it has not sent, and clients drop what they have not
     /// read. A producer would send stored records again.
-    pub async fn drain(mut self) {
+    pub(crate) async fn drain(mut self) {
         let draining = async {
             if let Some(tls) = self.tls.take() {
                 tls.end_output(&self.tcp).await?;

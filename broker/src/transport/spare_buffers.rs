@@ -37,13 +37,13 @@ pub(super) struct Loan {
 struct Lent(Option<(BytesMut, Loan)>);
 
 impl SpareBuffers {
-    pub fn new(bytes_max: usize) -> Arc<SpareBuffers> {
+    pub(super) fn new(bytes_max: usize) -> Arc<SpareBuffers> {
         let room = Arc::new(Semaphore::new((bytes_max >> 10).min(Semaphore::MAX_PERMITS)));
         Arc::new(SpareBuffers { room, state: Mutex::default() })
     }
 
     /// An empty buffer for `bytes`, and at most as many more. `None` if the lent ones leave no room.
-    pub fn take(self: &Arc<Self>, bytes: usize) -> Option<(BytesMut, Loan)> {
+    pub(super) fn take(self: &Arc<Self>, bytes: usize) -> Option<(BytesMut, Loan)> {
         let mut state = self.state.lock();
         state.is_used = true;
         if !std::mem::replace(&mut state.has_task, true) {
@@ -72,7 +72,7 @@ impl SpareBuffers {
 
 impl Loan {
     /// The contents of the lent `buffer`, which becomes a spare one when they are dropped.
-    pub fn freeze(self, buffer: BytesMut) -> Bytes {
+    pub(super) fn freeze(self, buffer: BytesMut) -> Bytes {
         Bytes::from_owner(Lent(Some((buffer, self))))
     }
 }

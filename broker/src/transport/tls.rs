@@ -29,7 +29,11 @@ impl TlsSession {
     ///
     /// # Errors
     /// `InvalidData` with the cause if either side refuses it; otherwise the socket's error.
-    pub async fn accept(tcp: &TcpStream, config: Arc<ServerConfig>, pool: &CryptoPool) -> io::Result<TlsSession> {
+    pub(crate) async fn accept(
+        tcp: &TcpStream,
+        config: Arc<ServerConfig>,
+        pool: &CryptoPool,
+    ) -> io::Result<TlsSession> {
         let mut first = [0];
         // No alert is sent: a Kafka client would read it as the size of a 350 MB frame.
         if tcp.peek(&mut first).await? == 1 && first != [HANDSHAKE_RECORD] {
@@ -40,7 +44,7 @@ impl TlsSession {
     }
 
     /// As [`TlsSession::accept`], as the client of another broker.
-    pub async fn connect(tcp: &TcpStream, config: Arc<ClientConfig>) -> io::Result<TlsSession> {
+    pub(crate) async fn connect(tcp: &TcpStream, config: Arc<ClientConfig>) -> io::Result<TlsSession> {
         let connection = ClientConnection::new(config, thalweg_node_tls::server_name()).map_err(io::Error::other)?;
         TlsSession::handshake(tcp, connection.into(), &CryptoPool::new(1)).await
     }
@@ -75,18 +79,18 @@ impl TlsSession {
     }
 
     /// The peer's verified certificate.
-    pub fn peer_certificate(&self) -> Option<CertificateDer<'static>> {
+    pub(crate) fn peer_certificate(&self) -> Option<CertificateDer<'static>> {
         self.state().connection.peer_certificates()?.first().cloned()
     }
 
     /// Whether a read can progress without the socket.
-    pub fn has_input(&self) -> bool {
+    pub(crate) fn has_input(&self) -> bool {
         let state = self.state();
         !state.ciphertext.is_empty() || !state.connection.wants_read()
     }
 
     /// As `ByteSource::try_read_into`. Reads the socket at most once, and allocates in `buffer` only when there is data.
-    pub fn try_read_into(&self, tcp: &TcpStream, buffer: &mut BytesMut, wanted: usize) -> io::Result<usize> {
+    pub(crate) fn try_read_into(&self, tcp: &TcpStream, buffer: &mut BytesMut, wanted: usize) -> io::Result<usize> {
         let mut state = self.state();
         let (mut done, mut has_received) = (0, false);
         while done < wanted {
@@ -119,7 +123,7 @@ impl TlsSession {
     }
 
     /// Sends all parts, holding one chunk of them and its ciphertext at a time.
-    pub async fn send(&self, tcp: &TcpStream, parts: &[Part]) -> io::Result<Sent> {
+    pub(crate) async fn send(&self, tcp: &TcpStream, parts: &[Part]) -> io::Result<Sent> {
         let mut sent = Sent { total_bytes: parts.iter().map(Part::len).sum(), ..Sent::default() };
         if let [Part::Bytes(bytes)] = parts
             && bytes.len() <= CHUNK_BYTES
@@ -152,14 +156,14 @@ impl TlsSession {
     }
 
     /// Sends close_notify or a pending alert, if the socket takes it at once.
-    pub fn close(&self, tcp: &TcpStream) {
+    pub(crate) fn close(&self, tcp: &TcpStream) {
         let mut state = self.state();
         state.connection.send_close_notify();
         let _ = state.try_flush(tcp);
     }
 
     /// Sends close_notify behind all data. The caller limits its time.
-    pub async fn end_output(&self, tcp: &TcpStream) -> io::Result<()> {
+    pub(crate) async fn end_output(&self, tcp: &TcpStream) -> io::Result<()> {
         self.state().connection.send_close_notify();
         self.flush(tcp).await
     }

@@ -41,12 +41,12 @@ pub(crate) struct Turn<'a> {
 }
 
 impl Turns {
-    pub fn new(count: usize, order: Order) -> Turns {
+    pub(crate) fn new(count: usize, order: Order) -> Turns {
         Turns { order, state: Mutex::new(State { free_count: count, ..State::default() }) }
     }
 
     /// Waits for a turn. Cancellation leaves the queue.
-    pub async fn take(&self, cost: Duration) -> Turn<'_> {
+    pub(crate) async fn take(&self, cost: Duration) -> Turn<'_> {
         let (turn, granted) = self.enqueue(cost);
         if let Some(granted) = granted {
             // Only a grant removes the sender while `turn` exists.
@@ -56,7 +56,7 @@ impl Turns {
     }
 
     /// For how long the first job has been due.
-    pub fn delay(&self) -> Duration {
+    pub(crate) fn delay(&self) -> Duration {
         self.state().delay()
     }
 

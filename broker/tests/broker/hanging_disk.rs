@@ -208,7 +208,7 @@ async fn a_topic_exists_while_its_logs_are_being_created() {
 
 /// Blocks its callers while it is closed.
 #[derive(Debug, Default)]
-pub struct Gate {
+pub(crate) struct Gate {
     /// While set, deletions of folders fail for lack of space, and are counted.
     pub refusals: Mutex<Option<u32>>,
     /// The positions of the pieces that were written ahead of a sync.
@@ -223,7 +223,7 @@ pub struct Gate {
 
 impl Gate {
     /// Opens the gate when it is dropped, so that a failed test ends.
-    pub fn opener(&self) -> impl Drop {
+    pub(crate) fn opener(&self) -> impl Drop {
         struct Opener<'a>(&'a Gate);
         impl Drop for Opener<'_> {
             fn drop(&mut self) {
@@ -233,7 +233,7 @@ impl Gate {
         Opener(self)
     }
 
-    pub fn close(&self, is_closed: bool) {
+    pub(crate) fn close(&self, is_closed: bool) {
         *self.is_closed.lock().unwrap() = is_closed;
         self.changed.notify_all();
     }
@@ -251,7 +251,7 @@ impl Gate {
 
 /// A disk that holds operations at its gates.
 #[derive(Debug)]
-pub struct Hanging {
+pub(crate) struct Hanging {
     pub disk: SimDisk,
     /// For syncs of segments and of the journal.
     pub gate: Arc<Gate>,

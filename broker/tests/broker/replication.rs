@@ -21,19 +21,19 @@ use thalweg_world::disk::{Disk, SimDisk, Survival};
 use crate::support::{Client, Cluster, batch, fetch, produce, until, within};
 
 /// Brokers by id, each in a rack of its own, with a disk that outlives it.
-pub struct Three {
+pub(crate) struct Three {
     pub cluster: Cluster,
     pub brokers: BTreeMap<NodeId, Broker>,
     pub disks: BTreeMap<NodeId, SimDisk>,
 }
 
 impl Three {
-    pub async fn start() -> Three {
+    pub(crate) async fn start() -> Three {
         Three::start_with(&[]).await
     }
 
     /// With other properties of the brokers.
-    pub async fn start_with(others: &[(&str, &str)]) -> Three {
+    pub(crate) async fn start_with(others: &[(&str, &str)]) -> Three {
         // Short, so that a test does not wait for a lease; running brokers renew it many times over.
         let settings = CoordinatorSettings { broker_lease_ms: 2_000, ..Default::default() };
         let cluster = Cluster::start_with(settings).await;
@@ -45,13 +45,13 @@ impl Three {
         three
     }
 
-    pub async fn add(&mut self, disk: SimDisk) -> NodeId {
+    pub(crate) async fn add(&mut self, disk: SimDisk) -> NodeId {
         let behind = Arc::new(disk.clone());
         self.add_behind(behind, disk, &[]).await
     }
 
     /// A broker that reaches its disk through another one, with other properties.
-    pub async fn add_behind(&mut self, front: Arc<dyn Disk>, disk: SimDisk, others: &[(&str, &str)]) -> NodeId {
+    pub(crate) async fn add_behind(&mut self, front: Arc<dyn Disk>, disk: SimDisk, others: &[(&str, &str)]) -> NodeId {
         let properties = [("broker.heartbeat.interval.ms", "100"), ("replica.lag.time.max.ms", "1000")];
         let properties = [&properties[..], others].concat();
         let rack = format!("rack-{}", self.disks.len());
@@ -63,7 +63,7 @@ impl Three {
     }
 
     /// A topic of one partition with three replicas, served by its leader. Each running replica has opened its log.
-    pub async fn topic(&self, name: &str, configs: &[(&str, &str)]) {
+    pub(crate) async fn topic(&self, name: &str, configs: &[(&str, &str)]) {
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
             name: (*name).to_owned(),
             value: Some((*value).to_owned()),
@@ -92,7 +92,7 @@ impl Three {
     }
 
     /// The broker that considers itself the leader and has a lease.
-    pub fn leader(&self, topic: &str) -> Option<NodeId> {
+    pub(crate) fn leader(&self, topic: &str) -> Option<NodeId> {
         let leads = |broker: &Broker| {
             let services = broker.services();
             let partition = services.partitions.partition(topic, PartitionIndex(0));
@@ -101,7 +101,7 @@ impl Three {
         self.brokers.iter().find(|(_, broker)| leads(broker)).map(|(id, _)| *id)
     }
 
-    pub async fn client_of_leader(&self, topic: &str) -> Client {
+    pub(crate) async fn client_of_leader(&self, topic: &str) -> Client {
         let mut leader = None;
         until("a leader", || {
             leader = self.leader(topic);
@@ -112,7 +112,7 @@ impl Three {
     }
 
     /// Produces with acks=all; follows the leader as long as it moves.
-    pub async fn produce(&self, topic: &str, value: &str) -> i64 {
+    pub(crate) async fn produce(&self, topic: &str, value: &str) -> i64 {
         within("an acknowledgement", async {
             loop {
                 let mut client = self.client_of_leader(topic).await;
@@ -128,12 +128,12 @@ impl Three {
         .await
     }
 
-    pub fn replica(&self, id: NodeId, topic: &str) -> Arc<Partition> {
+    pub(crate) fn replica(&self, id: NodeId, topic: &str) -> Arc<Partition> {
         self.brokers[&id].services().partitions.partition(topic, PartitionIndex(0)).unwrap()
     }
 
     /// The in-sync replicas, as the leader knows them.
-    pub fn isr(&self, topic: &str) -> Vec<NodeId> {
+    pub(crate) fn isr(&self, topic: &str) -> Vec<NodeId> {
         self.isr_at(self.leader(topic).expect("a leader"), topic)
     }
 
@@ -142,23 +142,23 @@ impl Three {
         leader.services().image().partition(topic, PartitionIndex(0)).map(|found| found.isr.clone()).unwrap_or_default()
     }
 
-    pub async fn until_in_sync(&self, topic: &str, count: usize) {
+    pub(crate) async fn until_in_sync(&self, topic: &str, count: usize) {
         let holds = || self.leader(topic).is_some_and(|leader| self.isr_at(leader, topic).len() == count);
         until("in-sync replicas", holds).await;
     }
 
-    pub async fn kill(&mut self, id: NodeId) {
+    pub(crate) async fn kill(&mut self, id: NodeId) {
         self.brokers.remove(&id).unwrap().abandon().await;
     }
 
     /// Restarts a killed broker on its disk, whose page cache has survived.
-    pub async fn revive(&mut self, id: NodeId) {
+    pub(crate) async fn revive(&mut self, id: NodeId) {
         let disk = self.disks[&id].fork();
         assert_eq!(self.add(disk).await, id);
     }
 
     /// Every replica's log is the same to the byte, and so are the watermarks; returns the log.
-    pub async fn same_logs(&self, topic: &str) -> Vec<u8> {
+    pub(crate) async fn same_logs(&self, topic: &str) -> Vec<u8> {
         let all = || self.brokers.keys().map(|id| self.replica(*id, topic));
         let is_same = || {
             let ends: Vec<Offset> = all().map(|replica| replica.view().log_end_offset()).collect();

@@ -28,16 +28,16 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 /// The coordinator outlives brokers, as its data would.
-pub struct Cluster {
+pub(crate) struct Cluster {
     pub coordinator: Coordinator,
 }
 
 impl Cluster {
-    pub async fn start() -> Cluster {
+    pub(crate) async fn start() -> Cluster {
         Cluster::start_with(CoordinatorSettings::default()).await
     }
 
-    pub async fn start_with(settings: CoordinatorSettings) -> Cluster {
+    pub(crate) async fn start_with(settings: CoordinatorSettings) -> Cluster {
         let settings = CoordinatorSettings { group_initial_rebalance_delay_ms: 0, ..settings };
         let listen = SocketAddr::from(([127, 0, 0, 1], 0));
         let config = CoordinatorConfig { listen, settings, ..Default::default() };
@@ -46,17 +46,17 @@ impl Cluster {
     }
 
     /// A broker on `disk`, once it serves.
-    pub async fn broker(&self, disk: Arc<dyn Disk>, properties: &[(&str, &str)]) -> Broker {
+    pub(crate) async fn broker(&self, disk: Arc<dyn Disk>, properties: &[(&str, &str)]) -> Broker {
         self.broker_by(Clock::real(), disk, properties).await
     }
 
     /// As [`Cluster::broker`], with a clock of the test's own.
-    pub async fn broker_by(&self, clock: Clock, disk: Arc<dyn Disk>, properties: &[(&str, &str)]) -> Broker {
+    pub(crate) async fn broker_by(&self, clock: Clock, disk: Arc<dyn Disk>, properties: &[(&str, &str)]) -> Broker {
         self.broker_in(None, clock, disk, properties).await
     }
 
     /// As [`Cluster::broker_by`], in a rack.
-    pub async fn broker_in(
+    pub(crate) async fn broker_in(
         &self,
         rack: Option<&str>,
         clock: Clock,
@@ -76,7 +76,7 @@ impl Cluster {
     }
 
     /// A broker with any log directories, as soon as it has started.
-    pub fn broker_of(
+    pub(crate) fn broker_of(
         &self,
         rack: Option<&str>,
         log_dirs: Vec<PathBuf>,
@@ -112,20 +112,20 @@ impl Cluster {
 }
 
 /// A connection.
-pub struct Client {
+pub(crate) struct Client {
     pub stream: TcpStream,
     next_id: i32,
 }
 
 impl Client {
-    pub async fn connect(broker: &Broker) -> Client {
+    pub(crate) async fn connect(broker: &Broker) -> Client {
         let stream = TcpStream::connect(broker.local_addrs()[0]).await.unwrap();
         stream.set_nodelay(true).unwrap();
         Client { stream, next_id: 1 }
     }
 
     /// Sends without waiting; returns the correlation id.
-    pub async fn send<Q: Request>(&mut self, version: i16, request: &Q) -> i32 {
+    pub(crate) async fn send<Q: Request>(&mut self, version: i16, request: &Q) -> i32 {
         let id = self.next_id;
         self.next_id += 1;
         let mut out = BytesMut::new();
@@ -135,7 +135,7 @@ impl Client {
     }
 
     /// The next frame, without its size; `None` at the end.
-    pub async fn frame(&mut self) -> Option<Bytes> {
+    pub(crate) async fn frame(&mut self) -> Option<Bytes> {
         let size = match self.stream.read_u32().await {
             Ok(size) => size,
             Err(_) => return None,
@@ -146,13 +146,13 @@ impl Client {
     }
 
     /// The next answer with its correlation id.
-    pub async fn receive<R: Message>(&mut self, version: i16) -> (i32, R) {
+    pub(crate) async fn receive<R: Message>(&mut self, version: i16) -> (i32, R) {
         let frame = self.frame().await.expect("an answer");
         let (id, body) = header::read_response_header(&frame, R::API, version).unwrap();
         (id, R::decode_body(&body, version).unwrap())
     }
 
-    pub async fn call<Q: Request>(&mut self, version: i16, request: &Q) -> Q::Response {
+    pub(crate) async fn call<Q: Request>(&mut self, version: i16, request: &Q) -> Q::Response {
         let sent = self.send(version, request).await;
         let (id, response) = self.receive(version).await;
         assert_eq!(id, sent);
@@ -160,7 +160,7 @@ impl Client {
     }
 
     /// Creates the topic on demand and waits until it serves.
-    pub async fn topic(&mut self, name: &str) -> TopicId {
+    pub(crate) async fn topic(&mut self, name: &str) -> TopicId {
         let topics = vec![MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() }];
         let request = MetadataRequest { topics: Some(topics), ..Default::default() };
         let response: MetadataResponse = self.call(12, &request).await;
@@ -168,12 +168,12 @@ impl Client {
         response.topics[0].topic_id
     }
 
-    pub async fn produce(&mut self, request: &ProduceRequest) -> (ErrorCode, i64) {
+    pub(crate) async fn produce(&mut self, request: &ProduceRequest) -> (ErrorCode, i64) {
         let response: ProduceResponse = self.call(9, request).await;
         outcome(&response)
     }
 
-    pub async fn fetch(&mut self, request: &FetchRequest) -> (ErrorCode, i64, Bytes) {
+    pub(crate) async fn fetch(&mut self, request: &FetchRequest) -> (ErrorCode, i64, Bytes) {
         let response: FetchResponse = self.call(11, request).await;
         let partition = &response.responses[0].partitions[0];
         let error = ErrorCode::from_code(partition.error_code).unwrap();
@@ -181,7 +181,7 @@ impl Client {
     }
 
     /// The log's end as consumers see it.
-    pub async fn latest(&mut self, topic: &str) -> i64 {
+    pub(crate) async fn latest(&mut self, topic: &str) -> i64 {
         let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
         let topics = vec![ListOffsetsTopic { name: topic.to_owned(), partitions }];
         let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
@@ -191,13 +191,13 @@ impl Client {
     }
 }
 
-pub fn outcome(response: &ProduceResponse) -> (ErrorCode, i64) {
+pub(crate) fn outcome(response: &ProduceResponse) -> (ErrorCode, i64) {
     let partition = &response.responses[0].partition_responses[0];
     (ErrorCode::from_code(partition.error_code).unwrap(), partition.base_offset)
 }
 
 /// One batch with these values.
-pub fn batch(values: &[&str]) -> Bytes {
+pub(crate) fn batch(values: &[&str]) -> Bytes {
     let mut builder = RecordBatchBuilder::new(Compression::None);
     for value in values {
         builder.append(Timestamp(1_000), None, Some(value.as_bytes()), &[]);
@@ -205,20 +205,20 @@ pub fn batch(values: &[&str]) -> Bytes {
     builder.build().unwrap()
 }
 
-pub fn produce(topic: &str, acks: i16, records: Bytes) -> ProduceRequest {
+pub(crate) fn produce(topic: &str, acks: i16, records: Bytes) -> ProduceRequest {
     let partition_data = vec![PartitionProduceData { index: 0, records: Some(records) }];
     let topic_data = vec![TopicProduceData { name: topic.to_owned(), partition_data, ..Default::default() }];
     ProduceRequest { acks, timeout_ms: 30_000, topic_data, ..Default::default() }
 }
 
-pub fn fetch(topic: &str, fetch_offset: i64, max_wait_ms: i32) -> FetchRequest {
+pub(crate) fn fetch(topic: &str, fetch_offset: i64, max_wait_ms: i32) -> FetchRequest {
     let partition = FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() };
     let topics = vec![FetchTopic { topic: topic.to_owned(), partitions: vec![partition], ..Default::default() }];
     FetchRequest { max_wait_ms, min_bytes: 1, topics, ..Default::default() }
 }
 
 /// Polls until `holds`; fails the test at the deadline of [`within`].
-pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     within(what, async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(2)).await;
@@ -228,7 +228,7 @@ pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// Fails the test if `future` takes longer than even a busy machine explains.
-pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
+pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     let result = tokio::time::timeout(Duration::from_secs(60), future).await;
     result.unwrap_or_else(|_| panic!("waited in vain for {what}"))
 }

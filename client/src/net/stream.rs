@@ -51,7 +51,7 @@ pub(super) struct SocketHandle(Weak<Mutex<OwnedWriteHalf>>);
 
 impl SocketHandle {
     /// A broker that throttles stops reading, and the kernel counts a full receive window as silence.
-    pub fn allow_stall(&self, time: Duration) {
+    pub(super) fn allow_stall(&self, time: Duration) {
         if let Some(write) = self.0.upgrade().map(SharedWrite) {
             let _ = end_after_silence(write.half().as_ref(), SILENCE_MAX + time.min(STALL_MAX));
         }

@@ -16,7 +16,7 @@ pub(crate) struct ManifestPrefix {
 
 impl ManifestPrefix {
     /// Extends the prefix to the end of the current MANIFEST in `dir`, and makes that much durable.
-    pub fn extended(self, dir: &Path) -> io::Result<ManifestPrefix> {
+    pub(crate) fn extended(self, dir: &Path) -> io::Result<ManifestPrefix> {
         let (number, mut file) = open_current(dir)?;
         let known = if number == self.number { self } else { ManifestPrefix { number, length: 0, crc: 0 } };
         let mut added = Vec::new();
@@ -35,12 +35,12 @@ impl ManifestPrefix {
     }
 
     /// Whether the current MANIFEST in `dir` is a later file. Each opening for writing starts one.
-    pub fn is_superseded(self, dir: &Path) -> bool {
+    pub(crate) fn is_superseded(self, dir: &Path) -> bool {
         open_current(dir).is_ok_and(|(number, _)| number > self.number)
     }
 
     /// Whether the current MANIFEST in `dir` starts with this prefix or is a later file.
-    pub fn is_intact(self, dir: &Path) -> io::Result<bool> {
+    pub(crate) fn is_intact(self, dir: &Path) -> io::Result<bool> {
         let (number, file) = open_current(dir)?;
         let mut bytes = Vec::new();
         file.take(self.length).read_to_end(&mut bytes)?;

@@ -34,7 +34,7 @@ pub(crate) struct Position {
 
 impl Position {
     /// `None` if there is no mark or no intact slot.
-    pub fn read(path: &Path) -> io::Result<Option<Position>> {
+    pub(crate) fn read(path: &Path) -> io::Result<Option<Position>> {
         let mut bytes = Vec::new();
         match fs::open(path) {
             Ok(file) => file.take(SLOT_COUNT * SLOT_BYTES).read_to_end(&mut bytes)?,
@@ -82,7 +82,7 @@ struct Shared {
 
 impl Mark {
     /// Replaces the file atomically. The database must be durable up to `position`.
-    pub fn create(path: &Path, db_dir: PathBuf, position: Position) -> io::Result<Mark> {
+    pub(crate) fn create(path: &Path, db_dir: PathBuf, position: Position) -> io::Result<Mark> {
         let position = Position { manifest: position.manifest.extended(&db_dir)?, ..position };
         let mut slots = Vec::new();
         for slot in 0..SLOT_COUNT {
@@ -104,7 +104,7 @@ impl Mark {
     }
 
     /// Records that the database is durable up to `synced`.
-    pub fn advance(&self, synced: Position) {
+    pub(crate) fn advance(&self, synced: Position) {
         let mut position = self.shared.position.lock().unwrap_or_else(PoisonError::into_inner);
         *position = position.furthest(synced);
         // An older mark is still true, and the sync thread reports a file that cannot be written.

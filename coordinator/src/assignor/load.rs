@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{Owners, Problem, SEARCH_STEPS_MAX, uniform};
 
-pub fn assign(problem: &Problem) -> Owners {
+pub(crate) fn assign(problem: &Problem) -> Owners {
     // Moves and swaps can end in a poor local optimum. A fresh start moves more, so it must be clearly better.
     let (kept, fresh) = (Draft::solve(problem, true), Draft::solve(problem, false));
     let owners = if exceeds(problem.highest_load(&kept), problem.highest_load(&fresh), TOLERANCE_PERCENT) {
@@ -17,7 +17,7 @@ pub fn assign(problem: &Problem) -> Owners {
 }
 
 /// New owners, if the busiest member now has over `threshold_percent` more load than the busiest would have then.
-pub fn improve(problem: &Problem, threshold_percent: u32) -> Option<Owners> {
+pub(crate) fn improve(problem: &Problem, threshold_percent: u32) -> Option<Owners> {
     let before = problem.highest_load(&problem.owners());
     let owners = (before >= LOAD_MIN).then(|| assign(problem))?;
     exceeds(before, problem.highest_load(&owners), threshold_percent).then_some(owners)
@@ -156,6 +156,6 @@ impl Draft<'_> {
 }
 
 /// Loads this close count as equal.
-pub const TOLERANCE_PERCENT: u32 = 3;
+pub(crate) const TOLERANCE_PERCENT: u32 = 3;
 /// Below this many bytes per second, differences are single records or rounding.
 const LOAD_MIN: u64 = 256;

@@ -2,15 +2,15 @@
 //!
 //! All of them keep a partition with its owner unless a move improves the result. Members, subscriptions and topics are indexes.
 
-pub mod load;
-pub mod range;
-pub mod sticky;
+pub(crate) mod load;
+pub(crate) mod range;
+pub(crate) mod sticky;
 #[cfg(test)]
 mod tests;
-pub mod uniform;
+pub(crate) mod uniform;
 
 #[derive(Clone, Debug, Default)]
-pub struct Problem {
+pub(crate) struct Problem {
     pub members: Vec<Member>,
     /// The distinct sets of subscriptions that include a topic. Invariant: each is sorted, and has a member.
     pub audiences: Vec<Vec<usize>>,
@@ -19,14 +19,14 @@ pub struct Problem {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Member {
+pub(crate) struct Member {
     pub subscription: usize,
     /// At most one bit.
     pub rack: Racks,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Partition {
+pub(crate) struct Partition {
     pub topic: usize,
     pub index: i32,
     pub audience: usize,
@@ -39,22 +39,22 @@ pub struct Partition {
 }
 
 /// One bit for each rack.
-pub type Racks = u64;
+pub(crate) type Racks = u64;
 
 /// The owner of each partition of a [`Problem`].
-pub type Owners = Vec<Option<usize>>;
+pub(crate) type Owners = Vec<Option<usize>>;
 
 impl Problem {
-    pub fn owners(&self) -> Owners {
+    pub(crate) fn owners(&self) -> Owners {
         self.partitions.iter().map(|partition| partition.owner).collect()
     }
 
-    pub fn subscribes(&self, member: Member, audience: usize) -> bool {
+    pub(crate) fn subscribes(&self, member: Member, audience: usize) -> bool {
         self.audiences[audience].binary_search(&member.subscription).is_ok()
     }
 
     /// Each member's partition count and load.
-    pub fn totals(&self, owners: &[Option<usize>]) -> Vec<(u32, u64)> {
+    pub(crate) fn totals(&self, owners: &[Option<usize>]) -> Vec<(u32, u64)> {
         let mut totals = vec![(0, 0); self.members.len()];
         for (partition, owner) in self.partitions.iter().zip(owners) {
             if let Some(owner) = owner {
@@ -65,7 +65,7 @@ impl Problem {
         totals
     }
 
-    pub fn highest_load(&self, owners: &[Option<usize>]) -> u64 {
+    pub(crate) fn highest_load(&self, owners: &[Option<usize>]) -> u64 {
         self.totals(owners).into_iter().map(|(_, load)| load).max().unwrap_or(0)
     }
 }

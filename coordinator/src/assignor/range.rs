@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Owners, Partition, Problem, Racks, uniform};
 
-pub fn assign(problem: &Problem) -> Owners {
+pub(crate) fn assign(problem: &Problem) -> Owners {
     // The position of each topic's first partition, by audience and partition count.
     let mut bundles: BTreeMap<(usize, usize), Vec<usize>> = BTreeMap::new();
     let mut start = 0;

@@ -9,7 +9,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default)]
-pub struct Problem {
+pub(crate) struct Problem {
     /// The process of each member.
     pub members: Vec<usize>,
     /// Each process's value of each rack tag. Invariant: all have the same length, and each process has a member.
@@ -20,7 +20,7 @@ pub struct Problem {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Task {
+pub(crate) struct Task {
     pub partition: i32,
     pub is_stateful: bool,
     pub present: Placement,
@@ -29,13 +29,13 @@ pub struct Task {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Placement {
+pub(crate) struct Placement {
     pub active: Option<usize>,
     pub standbys: Vec<usize>,
 }
 
 /// The placement of each task.
-pub fn assign(problem: &Problem) -> Vec<Placement> {
+pub(crate) fn assign(problem: &Problem) -> Vec<Placement> {
     let mut placements = vec![Placement::default(); problem.tasks.len()];
     if problem.members.is_empty() {
         return placements;

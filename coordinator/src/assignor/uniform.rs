@@ -9,7 +9,7 @@ use std::ops::Range;
 use self::spread::Holding;
 use super::{Member, Owners, Partition, Problem, Racks, SEARCH_STEPS_MAX};
 
-pub fn assign(problem: &Problem) -> Owners {
+pub(crate) fn assign(problem: &Problem) -> Owners {
     complete(problem, problem.owners(), |_| true)
 }
 

@@ -42,7 +42,7 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// `None` while `rebalance.auto` is off.
-    pub fn of(state: &State) -> Option<Settings> {
+    pub(crate) fn of(state: &State) -> Option<Settings> {
         let set = state.config(Resource::Broker, "").filter(|_| is_automatic_on(state))?;
         let number =
             |key: &str, default: u64| set.get(key).and_then(|text| text.trim().parse().ok()).unwrap_or(default);
@@ -83,7 +83,7 @@ pub(crate) struct Automatic {
 
 impl Automatic {
     /// Reads all partitions only if a trigger holds or there are racks, and then at most once a minute or once per delay.
-    pub fn look(
+    pub(crate) fn look(
         &mut self,
         now: MonoTime,
         state: &State,

@@ -16,14 +16,15 @@ pub(super) enum Measure {
 }
 
 impl Measure {
-    pub const ALL: [Measure; 5] = [Measure::In, Measure::Out, Measure::Bytes, Measure::Replicas, Measure::Leaders];
+    pub(super) const ALL: [Measure; 5] =
+        [Measure::In, Measure::Out, Measure::Bytes, Measure::Replicas, Measure::Leaders];
 
     /// Only the preferred leader bears it. Every replica bears the others.
-    pub fn is_of_leader(self) -> bool {
+    pub(super) fn is_of_leader(self) -> bool {
         matches!(self, Measure::Out | Measure::Leaders)
     }
 
-    pub fn rank(self) -> Rank {
+    pub(super) fn rank(self) -> Rank {
         match self {
             Measure::In | Measure::Out => Rank::Traffic,
             Measure::Bytes => Rank::Bytes,
@@ -61,16 +62,16 @@ pub(super) struct Band {
 
 impl Band {
     /// Its cost is the square of the load, so any two loads are better equal.
-    pub const ZERO: Band = Band { low: 0, high: 0, scale: 1 };
+    pub(super) const ZERO: Band = Band { low: 0, high: 0, scale: 1 };
 
     /// The replicas or leaders of a topic that a broker may have: its share, rounded either way, and one more or less. That
     /// leaves room for single moves of a lead, and lets the broker of a hot partition have fewer of the others.
-    pub fn of_topic(count: i64, broker_count: usize) -> Band {
+    pub(super) fn of_topic(count: i64, broker_count: usize) -> Band {
         let (count, brokers) = (i128::from(count), broker_count.max(1) as i128);
         Band { low: count / brokers - 1, high: (count + brokers - 1) / brokers + 1, scale: 1 }
     }
 
-    pub fn around(mean: i128, measure: Measure) -> Band {
+    pub(super) fn around(mean: i128, measure: Measure) -> Band {
         let width = (mean * BAND_PERCENT / 100).max(match measure {
             Measure::In | Measure::Out => TRAFFIC_BAND_MIN,
             Measure::Bytes => BYTES_BAND_MIN,
@@ -79,12 +80,12 @@ impl Band {
         Band { low: mean - width / 2, high: mean + width / 2, scale: ((1 << 62) / width / width).max(1) }
     }
 
-    pub fn width(self) -> i128 {
+    pub(super) fn width(self) -> i128 {
         self.high - self.low
     }
 
     /// The cost of adding `amount` to `load`.
-    pub fn change(self, load: i128, amount: i128) -> i128 {
+    pub(super) fn change(self, load: i128, amount: i128) -> i128 {
         let outside = |load: i128| (load - self.high).max(self.low - load).max(0);
         let (before, after) = (outside(load), outside(load + amount));
         (after - before) * (after + before) * self.scale
@@ -103,11 +104,11 @@ pub(super) struct Trade {
 }
 
 impl Trade {
-    pub fn plain(gives: usize, from: usize, to: usize) -> Trade {
+    pub(super) fn plain(gives: usize, from: usize, to: usize) -> Trade {
         Trade { from: Some(from), to, gives, takes: None }
     }
 
-    pub fn cost(self, draft: &Draft<'_>) -> Cost {
+    pub(super) fn cost(self, draft: &Draft<'_>) -> Cost {
         // For each partition: whether a replica moves, and whether the lead does.
         let parts = |index: usize, from: Option<usize>, to: usize| {
             let replicas = draft.replicas(index);
@@ -156,18 +157,18 @@ impl Trade {
 }
 
 impl Cost {
-    pub fn of(&self, rank: Rank) -> i128 {
+    pub(super) fn of(&self, rank: Rank) -> i128 {
         self.0[rank as usize]
     }
 
     /// Whether it lowers `rank` and raises no earlier one.
-    pub fn improves(&self, rank: Rank, draft: &Draft<'_>) -> bool {
+    pub(super) fn improves(&self, rank: Rank, draft: &Draft<'_>) -> bool {
         self.of(rank) < 0 && self.keeps_those_before(rank, draft)
     }
 
     /// The spread of topics always counts. Traffic and bytes count only if they are goals. So do leaders where
     /// replicas are counted, because a leader's replica may be the only one that can move.
-    pub fn keeps_those_before(&self, rank: Rank, draft: &Draft<'_>) -> bool {
+    pub(super) fn keeps_those_before(&self, rank: Rank, draft: &Draft<'_>) -> bool {
         let leaders = draft.goals.leaders || !matches!(rank, Rank::TopicReplicas | Rank::Replicas);
         let counts = [true, leaders, draft.goals.traffic, true, leaders, draft.goals.bytes, true];
         (0..rank as usize).all(|earlier| self.0[earlier] <= 0 || !counts[earlier])

@@ -51,7 +51,7 @@ struct TopicState {
 }
 
 impl<'a> Draft<'a> {
-    pub fn new(cluster: &'a Cluster, goals: Goals) -> Draft<'a> {
+    pub(super) fn new(cluster: &'a Cluster, goals: Goals) -> Draft<'a> {
         let mut ids: Vec<NodeId> = cluster.brokers.iter().map(|broker| broker.id).collect();
         let mut numbers: BTreeMap<NodeId, usize> = ids.iter().copied().zip(0..).collect_tree();
         let mut number = |id: &NodeId| {
@@ -97,7 +97,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Centres the bands on an open broker's equal share of the counted brokers' load.
-    pub fn set_bands(&mut self, is_counted: impl Fn(&Draft<'a>, usize) -> bool) {
+    pub(super) fn set_bands(&mut self, is_counted: impl Fn(&Draft<'a>, usize) -> bool) {
         self.bands = Measure::ALL.map(|measure| {
             let counted = (0..self.brokers.len()).filter(|at| is_counted(self, *at));
             let sum: i128 = counted.map(|at| self.load(at, measure)).sum();
@@ -111,119 +111,119 @@ impl<'a> Draft<'a> {
         }
     }
 
-    pub fn band(&self, measure: Measure) -> Band {
+    pub(super) fn band(&self, measure: Measure) -> Band {
         self.bands[measure as usize]
     }
 
-    pub fn change_count(&self) -> u64 {
+    pub(super) fn change_count(&self) -> u64 {
         self.change_count
     }
 
-    pub fn broker_count(&self) -> usize {
+    pub(super) fn broker_count(&self) -> usize {
         self.brokers.len()
     }
 
-    pub fn id(&self, at: usize) -> NodeId {
+    pub(super) fn id(&self, at: usize) -> NodeId {
         self.brokers[at].id
     }
 
-    pub fn rack(&self, at: usize) -> usize {
+    pub(super) fn rack(&self, at: usize) -> usize {
         self.brokers[at].rack
     }
 
-    pub fn is_leaving(&self, at: usize) -> bool {
+    pub(super) fn is_leaving(&self, at: usize) -> bool {
         self.cluster.brokers.get(at).is_some_and(|broker| broker.is_leaving)
     }
 
     /// May be given replicas and leaders.
-    pub fn is_open(&self, at: usize) -> bool {
+    pub(super) fn is_open(&self, at: usize) -> bool {
         self.brokers[at].is_open
     }
 
-    pub fn open(&self) -> &[usize] {
+    pub(super) fn open(&self) -> &[usize] {
         &self.open
     }
 
-    pub fn load(&self, at: usize, measure: Measure) -> i128 {
+    pub(super) fn load(&self, at: usize, measure: Measure) -> i128 {
         self.brokers[at].loads[measure as usize]
     }
 
-    pub fn topic_count(&self) -> usize {
+    pub(super) fn topic_count(&self) -> usize {
         self.topics.len()
     }
 
-    pub fn topic_partitions(&self, topic: usize) -> &[usize] {
+    pub(super) fn topic_partitions(&self, topic: usize) -> &[usize] {
         &self.topics[topic].partitions
     }
 
     /// The replicas and leaders of a topic on each broker that has had any.
-    pub fn topic_counts(&self, topic: usize) -> &[(usize, [i64; 2])] {
+    pub(super) fn topic_counts(&self, topic: usize) -> &[(usize, [i64; 2])] {
         &self.topics[topic].counts
     }
 
     /// For a broker's replicas and leaders of the topic.
-    pub fn topic_limits(&self, topic: usize) -> [Band; 2] {
+    pub(super) fn topic_limits(&self, topic: usize) -> [Band; 2] {
         self.topics[topic].limits
     }
 
     /// The replicas and leaders of a topic on one broker.
-    pub fn of_topic(&self, topic: usize, at: usize) -> [i64; 2] {
+    pub(super) fn of_topic(&self, topic: usize, at: usize) -> [i64; 2] {
         let counts = self.topic_counts(topic);
         counts.binary_search_by_key(&at, |(at, _)| *at).map_or([0; 2], |found| counts[found].1)
     }
 
-    pub fn partitions(&self) -> Range<usize> {
+    pub(super) fn partitions(&self) -> Range<usize> {
         0..self.partitions.len()
     }
 
-    pub fn partition(&self, index: usize) -> &'a Partition {
+    pub(super) fn partition(&self, index: usize) -> &'a Partition {
         &self.cluster.partitions[index]
     }
 
-    pub fn replicas(&self, index: usize) -> &[usize] {
+    pub(super) fn replicas(&self, index: usize) -> &[usize] {
         &self.partitions[index].replicas
     }
 
-    pub fn weight(&self, index: usize, measure: Measure) -> i128 {
+    pub(super) fn weight(&self, index: usize, measure: Measure) -> i128 {
         i128::from(self.partitions[index].weights[measure as usize])
     }
 
-    pub fn is_movable(&self, index: usize) -> bool {
+    pub(super) fn is_movable(&self, index: usize) -> bool {
         !self.partition(index).is_busy && !self.replicas(index).is_empty()
     }
 
-    pub fn is_changed(&self, index: usize) -> bool {
+    pub(super) fn is_changed(&self, index: usize) -> bool {
         self.partitions[index].reason.is_some()
     }
 
     /// How many partitions `to` shares with the brokers that keep this one. Brokers that share many take over much from each other.
-    pub fn overlap(&self, index: usize, from: Option<usize>, to: usize) -> i64 {
+    pub(super) fn overlap(&self, index: usize, from: Option<usize>, to: usize) -> i64 {
         self.replicas(index).iter().filter(|at| Some(**at) != from).map(|at| self.brokers[*at].shared[to]).sum()
     }
 
     /// How many replicas of the partition are in the rack of `at`, apart from that on `from`.
-    pub fn in_rack(&self, index: usize, from: Option<usize>, at: usize) -> usize {
+    pub(super) fn in_rack(&self, index: usize, from: Option<usize>, at: usize) -> usize {
         self.replicas(index).iter().filter(|other| Some(**other) != from && self.rack(**other) == self.rack(at)).count()
     }
 
     /// Whether the partition is spread over racks no less evenly with `to` in the place of `from`.
-    pub fn keeps_racks(&self, index: usize, from: usize, to: usize) -> bool {
+    pub(super) fn keeps_racks(&self, index: usize, from: usize, to: usize) -> bool {
         self.in_rack(index, Some(from), to) <= self.in_rack(index, Some(from), from)
     }
 
     /// The bytes that the plan copies for a replica on that broker.
-    pub fn copied_bytes(&self, index: usize, at: usize) -> i128 {
+    pub(super) fn copied_bytes(&self, index: usize, at: usize) -> i128 {
         let partition = self.partition(index);
         if partition.replicas.contains(&self.id(at)) { 0 } else { i128::from(partition.copied_bytes) }
     }
 
     /// `to` is open.
-    pub fn has_room(&self, index: usize, to: usize) -> bool {
+    pub(super) fn has_room(&self, index: usize, to: usize) -> bool {
         self.fits(index, to, self.cluster.brokers[to].room_bytes)
     }
 
     /// Whether balancing may put a replica on the open broker `to`. One that copies nothing still needs room to grow.
-    pub fn may_take(&self, index: usize, to: usize) -> bool {
+    pub(super) fn may_take(&self, index: usize, to: usize) -> bool {
         let spare_bytes = self.cluster.brokers[to].spare_bytes;
         !self.cluster.leads_only
             && spare_bytes > 0
@@ -236,7 +236,7 @@ impl<'a> Draft<'a> {
         bytes == 0 || self.brokers[to].arriving_bytes + bytes <= i128::from(limit_bytes)
     }
 
-    pub fn apply(&mut self, trade: Trade, reason: Reason) {
+    pub(super) fn apply(&mut self, trade: Trade, reason: Reason) {
         self.hand_over(trade.gives, trade.from, trade.to, reason);
         if let Some((index, from)) = trade.takes.zip(trade.from) {
             self.hand_over(index, Some(trade.to), from, reason);
@@ -272,7 +272,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Makes one of its followers the second replica.
-    pub fn make_successor(&mut self, index: usize, follower: usize) {
+    pub(super) fn make_successor(&mut self, index: usize, follower: usize) {
         let partition = &mut self.partitions[index];
         let Some(place) = partition.replicas.iter().position(|at| *at == follower).filter(|place| *place > 1) else {
             return;
@@ -307,7 +307,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    pub fn into_moves(self) -> Vec<Move> {
+    pub(super) fn into_moves(self) -> Vec<Move> {
         let change = |partition: usize| {
             let reason = self.partitions[partition].reason?;
             let from = &self.partition(partition).replicas;

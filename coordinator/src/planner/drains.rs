@@ -35,7 +35,7 @@ pub(crate) struct Drains {
 
 impl Drains {
     /// The commands that the drains need now.
-    pub fn look(&mut self, now: MonoTime, state: &State, disks: &BTreeMap<NodeId, DiskReport>) -> Vec<Kind> {
+    pub(crate) fn look(&mut self, now: MonoTime, state: &State, disks: &BTreeMap<NodeId, DiskReport>) -> Vec<Kind> {
         let leaving: BTreeSet<NodeId> = unfinished(state).collect_tree();
         if leaving != self.leaving {
             *self = Drains { leaving, next_round: Some(now.plus_ms(ROUND_MS)), ..Drains::default() };

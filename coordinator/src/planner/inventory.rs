@@ -21,7 +21,7 @@ pub(crate) struct Inventory<'a> {
 
 impl<'a> Inventory<'a> {
     /// The closures complete each broker and partition. A moving partition counts where it is going, and is busy.
-    pub fn of(
+    pub(crate) fn of(
         state: &'a State,
         describe_broker: impl Fn(&mut Broker, &BrokerRecord),
         mut describe_partition: impl FnMut(&mut Partition, Key, &election::Partition),
@@ -46,11 +46,11 @@ impl<'a> Inventory<'a> {
     }
 
     /// A move ends only when all of its brokers are in sync. One that could not end would hold up every other plan.
-    pub fn can_end(&self, planned: &Move) -> bool {
+    pub(crate) fn can_end(&self, planned: &Move) -> bool {
         planned.to.iter().all(|id| self.state.is_eligible(*id))
     }
 
-    pub fn step(&self, planned: &Move) -> Option<PlanStep> {
+    pub(crate) fn step(&self, planned: &Move) -> Option<PlanStep> {
         let (topic, partition) = self.keys[planned.partition];
         Some(PlanStep {
             topic: self.state.topic_name(topic)?.to_owned(),

@@ -13,7 +13,7 @@ pub(super) struct Ranking {
 }
 
 impl Ranking {
-    pub fn new(draft: &Draft<'_>, key: impl Fn(usize) -> Key) -> Ranking {
+    pub(super) fn new(draft: &Draft<'_>, key: impl Fn(usize) -> Key) -> Ranking {
         let rack_count = draft.open().iter().map(|at| draft.rack(*at) + 1).max().unwrap_or(0);
         let mut ranking =
             Ranking { by_rack: vec![BTreeSet::new(); rack_count], keys: vec![(0, 0); draft.broker_count()] };
@@ -21,19 +21,19 @@ impl Ranking {
         ranking
     }
 
-    pub fn set(&mut self, draft: &Draft<'_>, at: usize, key: Key) {
+    pub(super) fn set(&mut self, draft: &Draft<'_>, at: usize, key: Key) {
         let rack = &mut self.by_rack[draft.rack(at)];
         rack.remove(&(self.keys[at], at));
         rack.insert((key, at));
         self.keys[at] = key;
     }
 
-    pub fn load(&self, at: usize) -> i128 {
+    pub(super) fn load(&self, at: usize) -> i128 {
         self.keys[at].0
     }
 
     /// The lightest brokers below `limit` to which balancing may move the replica on `from`.
-    pub fn targets(&self, draft: &Draft<'_>, index: usize, from: usize, limit: i128) -> Vec<usize> {
+    pub(super) fn targets(&self, draft: &Draft<'_>, index: usize, from: usize, limit: i128) -> Vec<usize> {
         let mut found = Vec::new();
         for rack in &self.by_rack {
             if rack.first().is_some_and(|(key, at)| key.0 < limit && draft.keeps_racks(index, from, *at)) {
@@ -54,13 +54,13 @@ pub(super) struct Patience {
 }
 
 impl Patience {
-    pub fn tries_next(&mut self) -> bool {
+    pub(super) fn tries_next(&mut self) -> bool {
         let tries = self.skips_left == 0;
         self.skips_left = self.skips_left.saturating_sub(1);
         tries
     }
 
-    pub fn note(&mut self, has_moved: bool) {
+    pub(super) fn note(&mut self, has_moved: bool) {
         self.failure_count = if has_moved { 0 } else { self.failure_count + 1 };
         self.skips_left = self.failure_count.pow(2) / 1_024;
     }

@@ -11,7 +11,7 @@ pub(crate) struct Succession(Option<(u64, u32)>);
 
 impl Succession {
     /// The voter that should take over now. All surveyed voters reach it, so it will find no reason to pass the lead on.
-    pub fn surveyed(&mut self, leader: u64, voter_count: usize, survey: &Survey) -> Option<u64> {
+    pub(crate) fn surveyed(&mut self, leader: u64, voter_count: usize, survey: &Survey) -> Option<u64> {
         let is_reached = |id: u64| survey.values().all(|reached| reached.contains(&id));
         let votes =
             |reached: &BTreeSet<u64>| reached.iter().filter(|id| **id == leader || survey.contains_key(*id)).count();

@@ -24,7 +24,7 @@ pub(crate) enum Step {
 }
 
 impl Step {
-    pub fn command(&self) -> Kind {
+    pub(crate) fn command(&self) -> Kind {
         let mark = |id: &NodeId, is_set| {
             Kind::MarkBroker(MarkBroker { broker_id: id.0, cordoned: Some(is_set), draining: Some(is_set) })
         };

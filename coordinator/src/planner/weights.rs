@@ -26,13 +26,13 @@ pub(super) struct Balancer {
 }
 
 impl Balancer {
-    pub fn new(measure: Measure, means: Means) -> Balancer {
+    pub(super) fn new(measure: Measure, means: Means) -> Balancer {
         Balancer { measure, means, has_started: false, by_weight: Vec::new(), amount_min: 0 }
     }
 
     /// Offers each replica of the heavy brokers once. Exchanges cost twice as much, so they wait for a pass without plain moves.
     /// Returns whether anything changed.
-    pub fn pass(&mut self, draft: &mut Draft<'_>) -> bool {
+    pub(super) fn pass(&mut self, draft: &mut Draft<'_>) -> bool {
         let Balancer { measure, means, .. } = *self;
         let copies_for_traffic = means == Means::Copy && measure != Measure::Bytes;
         let width = draft.band(measure).width().max(if copies_for_traffic { COPY_GAP_MIN } else { 0 });

@@ -26,7 +26,7 @@ pub(crate) struct AccessReport {
 }
 
 impl AccessReports {
-    pub fn record(&mut self, broker: NodeId, report: AccessReport) {
+    pub(crate) fn record(&mut self, broker: NodeId, report: AccessReport) {
         self.0.insert(broker, report);
     }
 
@@ -39,7 +39,7 @@ impl AccessReports {
     ///
     /// # Errors
     /// `InvalidRegistration` is final. Any other code lasts until the running brokers have sent a heartbeat or are fenced.
-    pub fn admit(&self, state: &State, new: BrokerAccess) -> Result<(), KafkaError> {
+    pub(crate) fn admit(&self, state: &State, new: BrokerAccess) -> Result<(), KafkaError> {
         // The first broker of a restored cluster chooses the settings, as in a new cluster.
         let recovery = recovery_epoch(state);
         let is_secured = |access: BrokerAccess| access.has_authorizer() || access.requires_login;

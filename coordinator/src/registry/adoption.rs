@@ -33,7 +33,7 @@ type Copies = BTreeMap<NodeId, (i32, i64)>;
 type Held<'a> = BTreeMap<TopicId, (&'a str, BTreeMap<i32, Copies>)>;
 
 /// The brokers that a pending recovery still waits for.
-pub fn awaited(state: &State, command: &AdoptLogs) -> Vec<i32> {
+pub(crate) fn awaited(state: &State, command: &AdoptLogs) -> Vec<i32> {
     let Some(recovery) = state.recovery().filter(|recovery| recovery.pending) else { return Vec::new() };
     let mut brokers = match newer_catalog(recovery, command) {
         Some(catalog) => catalog.brokers.clone(),
@@ -47,7 +47,7 @@ pub fn awaited(state: &State, command: &AdoptLogs) -> Vec<i32> {
 
 /// The logs of a late broker whose partitions went on without it. They may hold records that no other broker has, so the broker
 /// sets them aside instead of truncating or deleting them.
-pub fn superseded(state: &State, report: &LogReport) -> Vec<TopicPartitions> {
+pub(crate) fn superseded(state: &State, report: &LogReport) -> Vec<TopicPartitions> {
     let topics = report.topics.iter().filter_map(|topic| {
         let id = topic_id(&topic.topic_id).ok()?;
         let indexes = topic.logs.iter().map(|log| log.partition);

@@ -28,20 +28,20 @@ pub(crate) struct StoredGroup {
 }
 
 impl ConsumerGroups {
-    pub fn get(&self, id: &str) -> Option<&StoredGroup> {
+    pub(crate) fn get(&self, id: &str) -> Option<&StoredGroup> {
         self.0.get(id)
     }
 
-    pub fn ids(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn ids(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }
 
-    pub fn has_members(&self, id: &str) -> bool {
+    pub(crate) fn has_members(&self, id: &str) -> bool {
         self.get(id).is_some_and(|group| !group.members.is_empty())
     }
 
     /// 0 if the id is not a consumer group's.
-    pub fn version(&self, id: &str) -> u64 {
+    pub(crate) fn version(&self, id: &str) -> u64 {
         self.get(id).map_or(0, |group| group.header.version)
     }
 

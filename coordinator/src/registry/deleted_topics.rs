@@ -38,7 +38,7 @@ struct Deleted {
 }
 
 impl DeletedTopics {
-    pub fn replay(&mut self, record: &DeletedTopicRecord) -> Result<(), ReplayError> {
+    pub(super) fn replay(&mut self, record: &DeletedTopicRecord) -> Result<(), ReplayError> {
         let key = (record.index, topic_id(&record.topic_id)?);
         if let Some(old) = self.by_age.get(&key).cloned() {
             self.by_name.remove_mut(&(old.name, old.next_leader_epoch, key));
@@ -54,7 +54,7 @@ impl DeletedTopics {
         Ok(())
     }
 
-    pub fn records(&self) -> impl Iterator<Item = Kind> {
+    pub(super) fn records(&self) -> impl Iterator<Item = Kind> {
         self.by_age.iter().map(|(key, deleted)| {
             Kind::DeletedTopic(DeletedTopicRecord {
                 name: deleted.name.to_string(),
@@ -66,7 +66,7 @@ impl DeletedTopics {
     }
 
     /// The highest epoch in which a name would start again.
-    pub fn highest_leader_epoch(&self) -> i32 {
+    pub(super) fn highest_leader_epoch(&self) -> i32 {
         self.by_age.values().map(|deleted| deleted.next_leader_epoch).fold(self.displaced_leader_epoch, i32::max)
     }
 

@@ -138,7 +138,7 @@ pub(crate) fn record_of_group(group: GroupRecord) -> Record {
     Record { kind: Some(Kind::Group(group)) }
 }
 
-pub fn find_member<'a>(group: &'a GroupRecord, member_id: &str) -> Option<&'a GroupMember> {
+pub(crate) fn find_member<'a>(group: &'a GroupRecord, member_id: &str) -> Option<&'a GroupMember> {
     let found = group.members.binary_search_by(|member| member.member_id.as_str().cmp(member_id));
     found.ok().and_then(|i| group.members.get(i))
 }

@@ -93,7 +93,7 @@ pub(crate) fn final_result(state: &State, elected: &ElectedPartition) -> KafkaEr
 }
 
 /// Whether an election of preferred leaders would change anything.
-pub fn would_prefer(state: &State, context: &Context) -> bool {
+pub(crate) fn would_prefer(state: &State, context: &Context) -> bool {
     let mut partitions = state.unpreferred_partitions();
     partitions.any(|(topic, _, partition)| decide(state, context, Election::Preferred, topic, partition).is_ok())
 }

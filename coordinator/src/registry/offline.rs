@@ -39,6 +39,6 @@ pub(crate) fn take_offline(state: &State, context: &Context, command: &TakeOffli
 }
 
 /// Whether the command would change any partition.
-pub fn has_any(state: &State, context: &Context, command: &TakeOffline) -> bool {
+pub(crate) fn has_any(state: &State, context: &Context, command: &TakeOffline) -> bool {
     !take_offline(state, context, command).1.is_empty()
 }

@@ -10,7 +10,7 @@ use super::context::Seed;
 
 /// A broker that can take replicas.
 #[derive(Clone, Debug)]
-pub struct Candidate {
+pub(crate) struct Candidate {
     pub id: NodeId,
     pub rack: Option<String>,
 }
@@ -22,7 +22,7 @@ pub struct Candidate {
 /// are.
 ///
 /// Returns an empty list for each partition if `factor` is not within `1..=candidates.len()`.
-pub fn place(candidates: &[Candidate], count: usize, factor: usize, mut seed: Seed) -> Vec<Vec<NodeId>> {
+pub(crate) fn place(candidates: &[Candidate], count: usize, factor: usize, mut seed: Seed) -> Vec<Vec<NodeId>> {
     let ring = interleave(&racks(candidates));
     if factor == 0 || factor > ring.len() {
         return vec![Vec::new(); count];

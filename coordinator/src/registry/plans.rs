@@ -25,7 +25,7 @@ use super::{error, features, handover, topic_values};
 
 /// The progress of one step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Progress {
+pub(crate) enum Progress {
     /// The partition is where it was when the plan was made.
     Waiting,
     Moving,
@@ -143,7 +143,7 @@ pub(crate) fn awaited_handovers(state: &State, context: &Context, plan: &PlanRec
     plan.steps.iter().filter_map(awaited).collect()
 }
 
-pub fn progress(state: &State, step: &PlanStep) -> Progress {
+pub(crate) fn progress(state: &State, step: &PlanStep) -> Progress {
     let Some((_, partition)) = found(state, step) else { return Progress::Overtaken };
     let to = ids(&step.to);
     if partition.is_moving() {
@@ -159,7 +159,7 @@ pub fn progress(state: &State, step: &PlanStep) -> Progress {
 }
 
 /// The move that a step begins.
-pub fn wanted(step: &PlanStep) -> Reassignment {
+pub(crate) fn wanted(step: &PlanStep) -> Reassignment {
     let PlanStep { topic, partition, to, .. } = step.clone();
     Reassignment { topic, partition, replicas: to, cancel: false }
 }

@@ -18,15 +18,15 @@ use super::state::State;
 pub(crate) struct PrefixLimits(Map<String, LimitRecord>);
 
 impl PrefixLimits {
-    pub fn named(&self, name: &str) -> Option<&LimitRecord> {
+    pub(crate) fn named(&self, name: &str) -> Option<&LimitRecord> {
         self.0.get(name)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &LimitRecord> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &LimitRecord> {
         self.0.values()
     }
 
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.0.size()
     }
 
@@ -94,17 +94,17 @@ pub(super) struct Allowance {
 }
 
 impl Allowance {
-    pub fn limited() -> Allowance {
+    pub(super) fn limited() -> Allowance {
         Allowance { used: Some(BTreeMap::new()) }
     }
 
     /// For a link, whose copy must have what the source has.
-    pub fn unlimited() -> Allowance {
+    pub(super) fn unlimited() -> Allowance {
         Allowance { used: None }
     }
 
     /// Counts the partitions with these `replicas` if the topic's limits allow them, and then `admit` does.
-    pub fn add(
+    pub(super) fn add(
         &mut self,
         state: &State,
         topic: &str,

@@ -14,7 +14,7 @@ use super::state::ReplayError;
 pub(super) struct Quotas(BTreeMap<(QuotaEntity, QuotaKey), f64>);
 
 impl Quotas {
-    pub fn replay(&mut self, record: &QuotaRecord) -> Result<(), ReplayError> {
+    pub(super) fn replay(&mut self, record: &QuotaRecord) -> Result<(), ReplayError> {
         let id = (record.entity(), QuotaKey::from_name(&record.key).ok_or(ReplayError::UnknownKind)?);
         match record.value {
             Some(value) => self.0.insert(id, value),
@@ -23,16 +23,16 @@ impl Quotas {
         Ok(())
     }
 
-    pub fn value(&self, named: &QuotaRecord) -> Option<f64> {
+    pub(super) fn value(&self, named: &QuotaRecord) -> Option<f64> {
         self.0.get(&(named.entity(), QuotaKey::from_name(&named.key)?)).copied()
     }
 
-    pub fn records(&self) -> impl Iterator<Item = Kind> {
+    pub(super) fn records(&self) -> impl Iterator<Item = Kind> {
         self.0.iter().map(|((entity, key), value)| Kind::Quota(QuotaRecord::new(entity, *key, Some(*value))))
     }
 
     /// Makes all changes or none. Of two changes of one quota, the later one counts.
-    pub fn alter(&self, changes: &[QuotaRecord]) -> Result<Vec<Kind>, KafkaError> {
+    pub(super) fn alter(&self, changes: &[QuotaRecord]) -> Result<Vec<Kind>, KafkaError> {
         let invalid = |message: String| error(ErrorCode::InvalidRequest, message);
         let mut wanted = BTreeMap::new();
         for change in changes {

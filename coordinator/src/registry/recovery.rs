@@ -23,7 +23,7 @@ use super::{features, schemas, shares, tokens, transactions};
 
 /// The last position of the old registries.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct RecoverySource {
+pub(crate) struct RecoverySource {
     pub index: u64,
     pub term: u64,
     /// Of the backup or the last entry, if known.
@@ -31,7 +31,12 @@ pub struct RecoverySource {
 }
 
 /// `None` if the 32-bit epochs would be used up, which means that the clock is wrong.
-pub fn plan(state: &State, source: RecoverySource, now: Timestamp, absent_brokers: &[i32]) -> Option<RecoveryRecord> {
+pub(crate) fn plan(
+    state: &State,
+    source: RecoverySource,
+    now: Timestamp,
+    absent_brokers: &[i32],
+) -> Option<RecoveryRecord> {
     let epochs = state.partitions().map(|(_, _, partition)| partition.leader_epoch.0.max(partition.partition_epoch.0));
     let generations = state.groups().map(|(_, group)| group.generation_id);
     let last_floor = state.recovery().map(|last| last.epoch_floor);
@@ -52,7 +57,7 @@ pub fn plan(state: &State, source: RecoverySource, now: Timestamp, absent_broker
 }
 
 /// The records of the recovered registries. A later record replaces an earlier one with the same key.
-pub fn records(state: &State, recovery: &RecoveryRecord, now: Timestamp) -> impl Iterator<Item = Record> {
+pub(crate) fn records(state: &State, recovery: &RecoveryRecord, now: Timestamp) -> impl Iterator<Item = Record> {
     let kept = state.all_records().filter_map(move |record| reset(record.kind?, state, recovery, now));
     let ids = tokens::next_ids(state);
     let level = state.feature_level(features::VERSION).max(thalweg_proto::LEVEL_OF_RECOVERY);
@@ -69,7 +74,7 @@ pub fn records(state: &State, recovery: &RecoveryRecord, now: Timestamp) -> impl
 }
 
 /// Whether the broker has to report its logs before it may register.
-pub fn must_report(state: &State, request: &RegisterBrokerRequest) -> bool {
+pub(crate) fn must_report(state: &State, request: &RegisterBrokerRequest) -> bool {
     let Some(recovery) = state.recovery() else { return false };
     recovery.pending
         || match state.broker(NodeId(request.broker_id)) {
@@ -184,7 +189,7 @@ fn jump(counter: i64, now: Timestamp) -> i64 {
 }
 
 /// 32-bit counters jump to the seconds since 2025-01-01.
-pub const EPOCH_ZERO_SECONDS: i64 = 1_735_689_600;
+pub(crate) const EPOCH_ZERO_SECONDS: i64 = 1_735_689_600;
 const EPOCH_MARGIN: i64 = 1_000;
 const EPOCH_FLOOR_MAX: i32 = 2_000_000_000;
 const NODE_ID_MARGIN: u8 = 100;

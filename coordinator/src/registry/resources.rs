@@ -97,7 +97,7 @@ fn reported(state: &State, id: NodeId) -> Option<BrokerResources> {
 pub(super) struct ReplicaCounts(BTreeMap<NodeId, u64>);
 
 impl ReplicaCounts {
-    pub fn of(state: &State) -> ReplicaCounts {
+    pub(super) fn of(state: &State) -> ReplicaCounts {
         ReplicaCounts(state.brokers().map(|(id, _)| (id, state.replica_count(id) as u64)).collect())
     }
 
@@ -105,7 +105,7 @@ impl ReplicaCounts {
     ///
     /// # Errors
     /// A broker has too few file descriptors for its part; nothing is counted.
-    pub fn add(&mut self, state: &State, partitions: &[Vec<NodeId>]) -> Result<(), KafkaError> {
+    pub(super) fn add(&mut self, state: &State, partitions: &[Vec<NodeId>]) -> Result<(), KafkaError> {
         let added = count(partitions.iter().flatten());
         for (id, added) in &added {
             let Some(BrokerResources { open_files_limit, replica_count_max, .. }) = reported(state, *id) else {

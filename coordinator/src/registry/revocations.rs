@@ -12,7 +12,7 @@ use super::outcome::Outcome;
 use super::state::State;
 use super::{error, features, marks};
 
-pub fn revoke(state: &State, context: &Context, command: &RevokeCertificates) -> (Outcome, Vec<Record>) {
+pub(crate) fn revoke(state: &State, context: &Context, command: &RevokeCertificates) -> (Outcome, Vec<Record>) {
     let refuse = |message: &str| (Outcome::Refused(error(ErrorCode::InvalidRequest, message)), Vec::new());
     let (role, until_ms) = match &command.holder {
         Some(Holder::BrokerId(id @ 0..)) => (Role::Broker(*id), context.time.0),
@@ -26,7 +26,7 @@ pub fn revoke(state: &State, context: &Context, command: &RevokeCertificates) ->
 }
 
 /// Removes a broker and revokes its certificates.
-pub fn unregister(state: &State, context: &Context, command: &UnregisterBroker) -> (Outcome, Vec<Record>) {
+pub(crate) fn unregister(state: &State, context: &Context, command: &UnregisterBroker) -> (Outcome, Vec<Record>) {
     let (outcome, mut records) = marks::unregister_broker(state, command);
     if outcome == Outcome::Done && is_supported(state) {
         records.push(record(state, &Role::Broker(command.broker_id), context.time.0));
@@ -35,18 +35,18 @@ pub fn unregister(state: &State, context: &Context, command: &UnregisterBroker) 
 }
 
 /// The removed coordinators whose certificates are still valid.
-pub fn pending(state: &State) -> impl Iterator<Item = u64> {
+pub(crate) fn pending(state: &State) -> impl Iterator<Item = u64> {
     let removed = state.coordinators().filter(|node| node.removed && is_supported(state)).map(|node| node.id);
     removed.filter(|id| !state.revocations().contains_key(&Role::Coordinator(*id).to_string()))
 }
 
 /// Whether a holder of `role` that enrolled at this time has lost it.
-pub fn covers(state: &State, role: &Role, enrolled_at_ms: i64) -> bool {
+pub(crate) fn covers(state: &State, role: &Role, enrolled_at_ms: i64) -> bool {
     state.revocations().get(&role.to_string()).is_some_and(|until_ms| enrolled_at_ms <= *until_ms)
 }
 
 /// Whether `record` revokes this coordinator.
-pub fn is_of_coordinator(record: &Record, id: u64) -> bool {
+pub(crate) fn is_of_coordinator(record: &Record, id: u64) -> bool {
     matches!(&record.kind, Some(Kind::Revocation(revoked)) if revoked.role == Role::Coordinator(id).to_string())
 }
 

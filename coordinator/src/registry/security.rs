@@ -41,7 +41,7 @@ impl State {
 }
 
 impl Security {
-    pub fn replay_acl(&mut self, record: &AclRecord) -> Result<(), ReplayError> {
+    pub(super) fn replay_acl(&mut self, record: &AclRecord) -> Result<(), ReplayError> {
         let acl = record.to_acl().ok_or(ReplayError::UnknownKind)?;
         if record.removed {
             self.acls.remove(&acl);
@@ -51,7 +51,7 @@ impl Security {
         Ok(())
     }
 
-    pub fn replay_credential(&mut self, record: &ScramCredentialRecord) {
+    pub(super) fn replay_credential(&mut self, record: &ScramCredentialRecord) {
         if record.removed {
             self.credentials.remove(&key(record));
         } else {
@@ -59,15 +59,15 @@ impl Security {
         }
     }
 
-    pub fn has_acl(&self, acl: &Acl) -> bool {
+    pub(super) fn has_acl(&self, acl: &Acl) -> bool {
         self.acls.contains(acl)
     }
 
-    pub fn has_acls(&self) -> bool {
+    pub(super) fn has_acls(&self) -> bool {
         !self.acls.is_empty()
     }
 
-    pub fn records(&self) -> impl Iterator<Item = Kind> {
+    pub(super) fn records(&self) -> impl Iterator<Item = Kind> {
         let Security { acls, credentials, decoy_key, quotas } = self;
         let acls = acls.iter().map(|acl| Kind::Acl(acl.into()));
         acls.chain(credentials.values().cloned().map(Kind::ScramCredential))
@@ -75,7 +75,7 @@ impl Security {
             .chain(quotas.records())
     }
 
-    pub fn decide(&self, request: &AlterSecurityRequest) -> (Outcome, Vec<Record>) {
+    pub(super) fn decide(&self, request: &AlterSecurityRequest) -> (Outcome, Vec<Record>) {
         let decided = check_count(change_count(request)).and_then(|()| match &request.change {
             Some(Change::CreateAcls(change)) => self.create_acls(&change.acls),
             Some(Change::DeleteAcls(change)) => self.delete_acls(&change.filters),

@@ -31,14 +31,14 @@ pub(crate) struct Standing {
 
 impl Stamps {
     /// The broker asks to stop. Its stamps hold until `lease_end`, when it would be fenced for silence anyway.
-    pub fn note_stop(&mut self, broker: &BrokerRecord, lease_end: MonoTime) {
+    pub(crate) fn note_stop(&mut self, broker: &BrokerRecord, lease_end: MonoTime) {
         if !broker.fenced {
             let stop = Stop { broker_epoch: broker.epoch, fencing_index: broker.fencing_index, lease_end };
             self.stops.insert(broker.id, stop);
         }
     }
 
-    pub fn standing(&self, now: MonoTime, broker: Option<&BrokerRecord>) -> Standing {
+    pub(crate) fn standing(&self, now: MonoTime, broker: Option<&BrokerRecord>) -> Standing {
         let Some(broker) = broker else { return Standing { fencing_index: None, is_fenced: true } };
         let holds = |stop: &&Stop| broker.shutting_down && stop.broker_epoch == broker.epoch && now < stop.lease_end;
         match self.stops.get(&broker.id).filter(holds) {
@@ -49,7 +49,7 @@ impl Stamps {
 }
 
 impl Standing {
-    pub fn admits(self, stamp: Stamp) -> bool {
+    pub(crate) fn admits(self, stamp: Stamp) -> bool {
         self.fencing_index.is_some_and(|index| stamp.fencing_index >= index)
     }
 }

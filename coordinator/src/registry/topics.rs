@@ -260,12 +260,12 @@ fn plan(
 }
 
 /// The most replicas that a new topic can have now, on brokers that are alive or restarting.
-pub fn factor_max(state: &State) -> i32 {
+pub(crate) fn factor_max(state: &State) -> i32 {
     Candidates::of(state).count()
 }
 
 /// Whether a new topic is to gain replicas when brokers join.
-pub fn grows(state: &State, topic: &NewTopic) -> bool {
+pub(crate) fn grows(state: &State, topic: &NewTopic) -> bool {
     let is_known = state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_CLUSTER_KEYS;
     is_known && topic.default_factor && topic.assignments.is_empty() && configs::grows_replicas(state)
 }

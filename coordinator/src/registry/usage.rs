@@ -26,7 +26,7 @@ pub(crate) struct Usage {
 impl Usage {
     /// The usage once `record` has changed `state`.
     #[must_use]
-    pub fn with(mut self, state: &State, record: &Kind) -> Usage {
+    pub(crate) fn with(mut self, state: &State, record: &Kind) -> Usage {
         let stored_group = |id: &str| state.group(id).map_or(0, listed_bytes);
         // Most clusters store no metadata, and then a commit needs no lookup.
         let has_metadata = self.offset_metadata_bytes > 0;
@@ -59,18 +59,18 @@ impl Usage {
 
     /// The usage once a new topic has this setting.
     #[must_use]
-    pub fn with_setting(self, topic: &str, key: &str, value: &str) -> Usage {
+    pub(crate) fn with_setting(self, topic: &str, key: &str, value: &str) -> Usage {
         Usage { config_bytes: self.config_bytes + setting_bytes(topic, key, value), ..self }
     }
 
     /// The usage once there is one more group.
     #[must_use]
-    pub fn with_group(self, id: &str) -> Usage {
+    pub(crate) fn with_group(self, id: &str) -> Usage {
         Usage { group_bytes: self.group_bytes + ROW_BYTES + id.len(), ..self }
     }
 
     /// Refuses a change from this usage to `after` if it grows a registry beyond its limit.
-    pub fn check(self, after: Usage) -> Result<(), KafkaError> {
+    pub(crate) fn check(self, after: Usage) -> Result<(), KafkaError> {
         let rows = [
             (self.config_bytes, after.config_bytes, CONFIG_BYTES_MAX, "settings of topics and brokers"),
             (self.group_config_bytes, after.group_config_bytes, GROUP_CONFIG_BYTES_MAX, "group configurations"),
@@ -84,7 +84,7 @@ impl Usage {
     }
 
     /// Consumers whose metadata does not grow go on committing when the limit is reached.
-    pub fn check_metadata(self, state: &State, commit: &GroupCommit) -> Result<(), KafkaError> {
+    pub(crate) fn check_metadata(self, state: &State, commit: &GroupCommit) -> Result<(), KafkaError> {
         let grows = |new: &CommitOffset| {
             let stored = state.offset(&commit.group_id, &new.topic, new.partition);
             new.metadata.len() > stored.map_or(0, |stored| stored.metadata.len())

@@ -81,7 +81,7 @@ impl BrokerSession {
 }
 
 impl BrokerSessions {
-    pub fn restore(machine: &Machine, settings: &CoordinatorSettings, now: MonoTime) -> BrokerSessions {
+    pub(super) fn restore(machine: &Machine, settings: &CoordinatorSettings, now: MonoTime) -> BrokerSessions {
         let deadline = now.plus_ms(u64::from(settings.broker_lease_ms));
         let live = machine.state().brokers().filter(|(_, broker)| !broker.fenced);
         let sessions = live.map(|(id, broker)| {
@@ -93,21 +93,21 @@ impl BrokerSessions {
         BrokerSessions(sessions.collect())
     }
 
-    pub fn next_deadline(&self) -> Option<MonoTime> {
+    pub(super) fn next_deadline(&self) -> Option<MonoTime> {
         self.0.values().filter(|session| !session.is_settling).map(|session| session.deadline).min()
     }
 
     /// For each broker, from its last heartbeat to the end of its lease.
-    pub fn leases(&self) -> impl Iterator<Item = (NodeId, Range<MonoTime>)> {
+    pub(super) fn leases(&self) -> impl Iterator<Item = (NodeId, Range<MonoTime>)> {
         self.0.iter().map(|(id, session)| (*id, session.heard_at..session.deadline))
     }
 
-    pub fn reach(&self, id: NodeId) -> Option<&ReachReport> {
+    pub(super) fn reach(&self, id: NodeId) -> Option<&ReachReport> {
         self.0.get(&id).map(|session| &session.reach)
     }
 
     /// A command about the broker was applied, and brokers know of it at `feed_index`.
-    pub fn settled(&mut self, machine: &Machine, id: NodeId, feed_index: u64) {
+    pub(super) fn settled(&mut self, machine: &Machine, id: NodeId, feed_index: u64) {
         if let Some(session) = self.0.get_mut(&id) {
             session.is_settling = false;
             if machine.state().broker(id).is_some_and(|stored| stored.fenced) {

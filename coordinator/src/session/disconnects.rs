@@ -86,7 +86,7 @@ pub(super) enum Succession {
 
 impl Disconnects {
     /// Call it for each heartbeat and SyncGroup of a member. A broker of release 0.5.0 names no connection.
-    pub fn heard(&mut self, now: MonoTime, id: &str, signal: Signal, connection: Option<MemberConnection>) {
+    pub(super) fn heard(&mut self, now: MonoTime, id: &str, signal: Signal, connection: Option<MemberConnection>) {
         let Some(connection) = connection else { return self.unwatch(id) };
         self.restore(id);
         self.measure_interval(now, id, signal, connection.id);
@@ -126,7 +126,7 @@ impl Disconnects {
     ///
     /// The path may have been down until now. A living suspect would then be in a back-off of up to the time since its close,
     /// because clients double their back-offs. So it gets that time again, or at most one more grace.
-    pub fn newcomer(&mut self, now: MonoTime, id: &str) {
+    pub(super) fn newcomer(&mut self, now: MonoTime, id: &str) {
         self.contacts.insert(id.to_owned(), Contact { arrived_at: now, ..Contact::default() });
 
         let since = std::mem::replace(&mut self.last_newcomer_at, now);
@@ -139,7 +139,7 @@ impl Disconnects {
     }
 
     /// Returns a member to its full session.
-    pub fn restore(&mut self, id: &str) {
+    pub(super) fn restore(&mut self, id: &str) {
         self.disconnected.remove(id);
         let Some((id, suspect)) = self.suspects.remove_entry(id) else { return };
         if let Some(at) = suspect.removal_at {
@@ -149,7 +149,7 @@ impl Disconnects {
     }
 
     /// Call it for a JoinGroup: clients send no heartbeats until they have their assignment.
-    pub fn unwatch(&mut self, id: &str) {
+    pub(super) fn unwatch(&mut self, id: &str) {
         self.restore(id);
         if let Some(contact) = self.contacts.get_mut(id) {
             contact.latest = None;
@@ -157,13 +157,13 @@ impl Disconnects {
     }
 
     /// Call it when a member is gone.
-    pub fn forget(&mut self, id: &str) {
+    pub(super) fn forget(&mut self, id: &str) {
         self.restore(id);
         self.contacts.remove(id);
     }
 
     /// A copy for a group that changes its type, and keeps only some members.
-    pub fn converted(&self, is_kept: impl Fn(&str) -> bool) -> Disconnects {
+    pub(super) fn converted(&self, is_kept: impl Fn(&str) -> bool) -> Disconnects {
         let mut copy = self.clone();
         let dropped = self.contacts.keys().chain(&self.disconnected).filter(|id| !is_kept(id));
         dropped.for_each(|id| copy.forget(id));
@@ -171,7 +171,7 @@ impl Disconnects {
     }
 
     /// Takes a broker's report. It is ignored unless it names the member's latest connection.
-    pub fn closed(&mut self, now: MonoTime, report: &ClosedConnection, standing: Standing) {
+    pub(super) fn closed(&mut self, now: MonoTime, report: &ClosedConnection, standing: Standing) {
         let id = &report.member_id;
         let latest = self.contacts.get_mut(id).map(|contact| &mut contact.latest);
         let closed =
@@ -200,7 +200,7 @@ impl Disconnects {
     /// Counts a member as disconnected. Returns `false` if most members now are, which excuses all suspects.
     ///
     /// A member that arrived after a suspect's close has not shared that fault, as when a successor crashes too. It is not counted.
-    pub fn disconnect(&mut self, id: &str, member_count: usize) -> bool {
+    pub(super) fn disconnect(&mut self, id: &str, member_count: usize) -> bool {
         let is_later = self.contacts.get(id).is_some_and(|contact| contact.arrived_at > self.suspected_since);
         if is_later && !self.suspects.is_empty() {
             return true;
@@ -216,25 +216,25 @@ impl Disconnects {
     }
 
     /// Returns all suspects to their full sessions.
-    pub fn excuse_all(&mut self) {
+    pub(super) fn excuse_all(&mut self) {
         self.disconnected.extend(std::mem::take(&mut self.suspects).into_keys());
         self.unconfirmed.clear();
         self.removals.clear();
     }
 
-    pub fn next_removal(&self) -> Option<MonoTime> {
+    pub(super) fn next_removal(&self) -> Option<MonoTime> {
         self.removals.first().map(|(at, _)| *at)
     }
 
     /// A member that the group must remove now.
-    pub fn take_due(&mut self, now: MonoTime) -> Option<String> {
+    pub(super) fn take_due(&mut self, now: MonoTime) -> Option<String> {
         let (_, id) = self.removals.first().filter(|(at, _)| *at <= now).cloned()?;
         self.forget(&id);
         Some(id)
     }
 
     /// The successor is the only evidence that a static member needs, because it claims the same instance id.
-    pub fn succession(&self, now: MonoTime, id: &str) -> Succession {
+    pub(super) fn succession(&self, now: MonoTime, id: &str) -> Succession {
         match self.suspects.get(id) {
             Some(suspect) if now.since(suspect.closed_at) >= suspect.grace => Succession::Admitted,
             Some(_) => Succession::Undecided,

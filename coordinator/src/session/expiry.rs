@@ -21,7 +21,7 @@ pub(super) struct GroupExpiry {
 }
 
 impl GroupExpiry {
-    pub fn after_interval(settings: &CoordinatorSettings, now: MonoTime) -> GroupExpiry {
+    pub(super) fn after_interval(settings: &CoordinatorSettings, now: MonoTime) -> GroupExpiry {
         let next_slice = now.plus_ms(settings.offsets_retention_check_interval_ms.into());
         GroupExpiry { next_slice, groups: Walk::Start, share_groups: Walk::Start }
     }

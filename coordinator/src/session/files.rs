@@ -13,7 +13,7 @@ use crate::registry::{error, safe_defaults};
 pub(super) struct HeardFiles(BTreeMap<NodeId, (i64, BrokerFile)>);
 
 impl HeardFiles {
-    pub fn hear(&mut self, request: &BrokerHeartbeatRequest) {
+    pub(super) fn hear(&mut self, request: &BrokerHeartbeatRequest) {
         if let Some(file) = &request.file {
             let file = BrokerFile { defaults: file_defaults::checked(&file.defaults), min_isr: file.min_isr };
             self.0.insert(NodeId(request.broker_id), (request.broker_epoch, file));
@@ -24,7 +24,7 @@ impl HeardFiles {
     ///
     /// # Errors
     /// They conflict, or one is unknown. `COORDINATOR_LOAD_IN_PROGRESS` means that its broker's next heartbeat is due.
-    pub fn all(&self, state: &State, has_coordinator_min_isr_1: bool) -> Result<NodeFiles, KafkaError> {
+    pub(super) fn all(&self, state: &State, has_coordinator_min_isr_1: bool) -> Result<NodeFiles, KafkaError> {
         let mut files = NodeFiles { has_coordinator_min_isr_1, ..NodeFiles::default() };
         for (id, broker) in state.brokers() {
             match self.0.get(&id).filter(|(epoch, _)| *epoch == broker.epoch) {

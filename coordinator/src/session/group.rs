@@ -136,7 +136,7 @@ enum InFlight {
 
 impl Group {
     /// A group without members, which continues from its stored generation if it has one.
-    pub fn new(id: &str, stored: Option<&GroupRecord>) -> Group {
+    pub(super) fn new(id: &str, stored: Option<&GroupRecord>) -> Group {
         Group {
             id: id.to_owned(),
             protocol_type: None,
@@ -157,7 +157,7 @@ impl Group {
     }
 
     /// Restores a stored group. Every timer restarts in full.
-    pub fn restore(stored: &GroupRecord, now: MonoTime) -> Group {
+    pub(super) fn restore(stored: &GroupRecord, now: MonoTime) -> Group {
         let mut group = Group::new(&stored.group_id, Some(stored));
         if stored.members.is_empty() {
             return group;
@@ -188,7 +188,7 @@ impl Group {
     }
 
     /// Whether the group has no state beyond the registries, so that it can be dropped from memory.
-    pub fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.phase == Phase::Empty
             && self.members.is_empty()
             && self.pending.is_empty()
@@ -198,25 +198,25 @@ impl Group {
 
     /// False as soon as the last member has left. Raft may still be committing that generation, but any later proposal
     /// follows it.
-    pub fn has_members(&self) -> bool {
+    pub(super) fn has_members(&self) -> bool {
         !self.members.is_empty()
     }
 
     /// The number of rebalances completed since the last call.
-    pub fn take_rebalances(&mut self) -> u64 {
+    pub(super) fn take_rebalances(&mut self) -> u64 {
         std::mem::take(&mut self.rebalances)
     }
 
-    pub fn take_notes(&mut self) -> Vec<Note> {
+    pub(super) fn take_notes(&mut self) -> Vec<Note> {
         std::mem::take(&mut self.notes)
     }
 
-    pub fn generation(&self) -> i32 {
+    pub(super) fn generation(&self) -> i32 {
         self.generation
     }
 
     /// The topics that members subscribe to. `None` if a subscription cannot be parsed, so that it may name any topic.
-    pub fn subscribed_topics(&self) -> Option<BTreeSet<&str>> {
+    pub(super) fn subscribed_topics(&self) -> Option<BTreeSet<&str>> {
         let protocols = self.members.values().flat_map(|member| &member.protocols);
         let distinct: BTreeSet<&[u8]> = protocols.map(|protocol| &protocol.metadata[..]).collect_tree();
         let mut topics = BTreeSet::new();
@@ -226,7 +226,7 @@ impl Group {
         Some(topics)
     }
 
-    pub fn protocol_type(&self) -> Option<&str> {
+    pub(super) fn protocol_type(&self) -> Option<&str> {
         self.protocol_type.as_deref()
     }
 
@@ -235,7 +235,7 @@ impl Group {
         self.phase == Phase::Empty || (self.members.is_empty() && self.in_flight.is_some())
     }
 
-    pub fn state_name(&self) -> &'static str {
+    pub(super) fn state_name(&self) -> &'static str {
         match self.phase {
             Phase::Empty => "Empty",
             Phase::Preparing { .. } if self.is_empty() => "Empty",
@@ -245,28 +245,28 @@ impl Group {
         }
     }
 
-    pub fn is_stable(&self) -> bool {
+    pub(super) fn is_stable(&self) -> bool {
         matches!(self.phase, Phase::Stable { .. })
     }
 
-    pub fn protocol_name(&self) -> Option<&str> {
+    pub(super) fn protocol_name(&self) -> Option<&str> {
         self.protocol_name.as_deref()
     }
 
-    pub fn leader(&self) -> Option<&str> {
+    pub(super) fn leader(&self) -> Option<&str> {
         self.leader.as_deref()
     }
 
     /// Members as they would be stored.
-    pub fn member_records(&self) -> impl Iterator<Item = GroupMember> {
+    pub(super) fn member_records(&self) -> impl Iterator<Item = GroupMember> {
         self.members.iter().map(|(id, member)| member.to_record(id))
     }
 
-    pub fn member_named(&self, id: &str) -> Option<Who> {
+    pub(super) fn member_named(&self, id: &str) -> Option<Who> {
         Some(self.members.get(id)?.who(id))
     }
 
-    pub fn membership(&self) -> Membership<'_> {
+    pub(super) fn membership(&self) -> Membership<'_> {
         let are_consumers = self.protocol_type() == Some(PROTOCOL_TYPE);
         let members = self.members.iter().map(|(id, member)| MemberFacts {
             who: member.who(id),
@@ -283,12 +283,12 @@ impl Group {
     }
 
     /// The metadata that a member joined with under the group's protocol.
-    pub fn metadata_of(&self, member_id: &str) -> Bytes {
+    pub(super) fn metadata_of(&self, member_id: &str) -> Bytes {
         let member = self.members.get(member_id);
         member.map(|member| member.metadata(self.protocol_name.as_deref())).unwrap_or_default()
     }
 
-    pub fn call(&mut self, cx: &mut Cx<'_>, ticket: Ticket, call: GroupCall) {
+    pub(super) fn call(&mut self, cx: &mut Cx<'_>, ticket: Ticket, call: GroupCall) {
         if self.in_flight.is_some() {
             self.deferred.push((ticket, call));
             return;
@@ -301,7 +301,7 @@ impl Group {
     }
 
     /// Cancels a waiting call. The member stays until its session expires.
-    pub fn withdraw(&mut self, now: MonoTime, ticket: Ticket) {
+    pub(super) fn withdraw(&mut self, now: MonoTime, ticket: Ticket) {
         self.deferred.retain(|(waiting, _)| *waiting != ticket);
         if let Some(InFlight::Replacement { ticket: waiting, .. }) = &mut self.in_flight {
             *waiting = waiting.filter(|waiting| *waiting != ticket);
@@ -317,7 +317,7 @@ impl Group {
     }
 
     /// Answers a heartbeat, and renews the member's session.
-    pub fn heartbeat(&mut self, now: MonoTime, heartbeat: &MemberHeartbeat) -> KafkaError {
+    pub(super) fn heartbeat(&mut self, now: MonoTime, heartbeat: &MemberHeartbeat) -> KafkaError {
         self.note_connection(now, &heartbeat.member_id, Signal::Heartbeat, heartbeat.connection);
         let instance = heartbeat.instance_id.as_deref();
         if let Err(refused) = self.check(&heartbeat.member_id, instance, Some(heartbeat.generation_id)) {
@@ -335,7 +335,7 @@ impl Group {
     ///
     /// # Errors
     /// The error for the commit's response.
-    pub fn check_commit(&mut self, now: MonoTime, commit: &GroupCommit) -> Result<(), KafkaError> {
+    pub(super) fn check_commit(&mut self, now: MonoTime, commit: &GroupCommit) -> Result<(), KafkaError> {
         if commit.generation_id < 0 && self.is_empty() {
             return Ok(());
         }
@@ -351,7 +351,7 @@ impl Group {
 
     /// Handles the outcome of this group's command. `false` if it was refused: the caller must then restore the group
     /// from the registries.
-    pub fn settled(&mut self, cx: &mut Cx<'_>, outcome: &Outcome) -> bool {
+    pub(super) fn settled(&mut self, cx: &mut Cx<'_>, outcome: &Outcome) -> bool {
         let Some(in_flight) = self.in_flight.take() else { return true };
         if *outcome != Outcome::Done {
             self.give_up(cx, in_flight);
@@ -435,7 +435,7 @@ impl Group {
 }
 
 impl Cx<'_> {
-    pub fn reply(&mut self, ticket: Ticket, reply: Reply) {
+    pub(super) fn reply(&mut self, ticket: Ticket, reply: Reply) {
         self.out.push(GroupEffect::Reply(ticket, reply));
     }
 }

@@ -36,7 +36,7 @@ pub(super) struct Groups {
 }
 
 impl Groups {
-    pub fn restore(state: &State, now: MonoTime) -> Groups {
+    pub(super) fn restore(state: &State, now: MonoTime) -> Groups {
         let mut groups = Groups {
             groups: BTreeMap::new(),
             due: BTreeSet::new(),
@@ -52,7 +52,7 @@ impl Groups {
     }
 
     /// Restores a stored classic group with members, unless it is here.
-    pub fn load(&mut self, now: MonoTime, state: &State, id: &str) {
+    pub(super) fn load(&mut self, now: MonoTime, state: &State, id: &str) {
         if let Some(stored) = state.group(id).filter(|stored| !stored.members.is_empty() && self.get(id).is_none()) {
             self.groups.insert(id.to_owned(), Group::restore(stored, now));
             self.schedule(id);
@@ -60,7 +60,7 @@ impl Groups {
     }
 
     /// Drops a group that becomes a consumer or streams group. Its waiting members are asked to join again.
-    pub fn dissolve(&mut self, id: &str, out: &mut Vec<Effect>) {
+    pub(super) fn dissolve(&mut self, id: &str, out: &mut Vec<Effect>) {
         for (ticket, reply) in self.groups.remove(id).map(Group::dissolve).unwrap_or_default() {
             self.waiting.remove(&ticket);
             out.push(Effect::Reply(ticket, reply));
@@ -69,40 +69,40 @@ impl Groups {
     }
 
     /// Adds a consumer or streams group's notes to the journal.
-    pub fn record(&mut self, now: MonoTime, id: &str, notes: Vec<Note>) {
+    pub(super) fn record(&mut self, now: MonoTime, id: &str, notes: Vec<Note>) {
         self.rebalances += notes.iter().filter(|note| matches!(note, Note::Targeted { .. })).count() as u64;
         self.journals.take(now, id, notes);
     }
 
-    pub fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.groups.len()
     }
 
-    pub fn rebalance_count(&self) -> u64 {
+    pub(super) fn rebalance_count(&self) -> u64 {
         self.rebalances
     }
 
-    pub fn next_deadline(&self) -> Option<MonoTime> {
+    pub(super) fn next_deadline(&self) -> Option<MonoTime> {
         self.due.first().map(|(due, _)| *due)
     }
 
-    pub fn get(&self, id: &str) -> Option<&Group> {
+    pub(super) fn get(&self, id: &str) -> Option<&Group> {
         self.groups.get(id)
     }
 
-    pub fn ids_from<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a str> + use<'a> {
+    pub(super) fn ids_from<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a str> + use<'a> {
         self.groups.range::<str, _>((from, Bound::Unbounded)).map(|(id, _)| id.as_str())
     }
 
-    pub fn journals(&self) -> &Journals {
+    pub(super) fn journals(&self) -> &Journals {
         &self.journals
     }
 
-    pub fn journals_mut(&mut self) -> &mut Journals {
+    pub(super) fn journals_mut(&mut self) -> &mut Journals {
         &mut self.journals
     }
 
-    pub fn heartbeat(&mut self, now: MonoTime, heartbeat: &MemberHeartbeat) -> KafkaError {
+    pub(super) fn heartbeat(&mut self, now: MonoTime, heartbeat: &MemberHeartbeat) -> KafkaError {
         match self.groups.get_mut(&heartbeat.group_id) {
             Some(group) => {
                 let answer = group.heartbeat(now, heartbeat);
@@ -119,7 +119,12 @@ impl Groups {
 
     /// # Errors
     /// The error to return instead of proposing the commit.
-    pub fn check_commit(&mut self, now: MonoTime, state: &State, commit: &GroupCommit) -> Result<(), KafkaError> {
+    pub(super) fn check_commit(
+        &mut self,
+        now: MonoTime,
+        state: &State,
+        commit: &GroupCommit,
+    ) -> Result<(), KafkaError> {
         match self.groups.get_mut(&commit.group_id) {
             // The active group is newer than the registries: it knows which members have left since the last generation,
             // even if all have.
@@ -131,27 +136,27 @@ impl Groups {
         }
     }
 
-    pub fn extend_timers(&mut self, outage: Outage) {
+    pub(super) fn extend_timers(&mut self, outage: Outage) {
         self.groups.values_mut().for_each(|group| group.extend_timers(outage));
     }
 
     /// For changes that bring no removal forward.
-    pub fn disconnects_mut(&mut self, id: &str) -> Option<&mut Disconnects> {
+    pub(super) fn disconnects_mut(&mut self, id: &str) -> Option<&mut Disconnects> {
         Some(&mut self.groups.get_mut(id)?.disconnects)
     }
 
-    pub fn excuse_suspects(&mut self) {
+    pub(super) fn excuse_suspects(&mut self) {
         self.groups.values_mut().for_each(|group| group.disconnects.excuse_all());
     }
 
-    pub fn connection_closed(&mut self, now: MonoTime, report: &ClosedConnection) {
+    pub(super) fn connection_closed(&mut self, now: MonoTime, report: &ClosedConnection) {
         if let Some(group) = self.groups.get_mut(&report.group_id) {
             group.connection_closed(now, report);
             self.schedule(&report.group_id);
         }
     }
 
-    pub fn withdraw(&mut self, now: MonoTime, ticket: Ticket) {
+    pub(super) fn withdraw(&mut self, now: MonoTime, ticket: Ticket) {
         let Some(id) = self.waiting.remove(&ticket) else { return };
         if let Some(group) = self.groups.get_mut(&id) {
             group.withdraw(now, ticket);

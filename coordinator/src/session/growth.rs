@@ -25,12 +25,12 @@ pub(super) struct Growth {
 }
 
 impl Growth {
-    pub fn restore(settings: &CoordinatorSettings, now: MonoTime) -> Growth {
+    pub(super) fn restore(settings: &CoordinatorSettings, now: MonoTime) -> Growth {
         let is_any = settings.default_replication_factor > 1;
         Growth { next_look: is_any.then(|| now.plus_ms(LOOK_INTERVAL_MS)), begun: Vec::new() }
     }
 
-    pub fn next_deadline(&self) -> Option<MonoTime> {
+    pub(super) fn next_deadline(&self) -> Option<MonoTime> {
         self.next_look
     }
 }

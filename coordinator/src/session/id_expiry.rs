@@ -20,12 +20,12 @@ pub(super) struct IdExpiry {
 }
 
 impl IdExpiry {
-    pub fn new(now: MonoTime, time: Timestamp) -> IdExpiry {
+    pub(super) fn new(now: MonoTime, time: Timestamp) -> IdExpiry {
         IdExpiry { next_slice: now, time, walk: Walk::Start, expired: BinaryHeap::new() }
     }
 
     /// The producer ids to propose in this step.
-    pub fn step(&mut self, now: MonoTime, state: &State) -> Vec<i64> {
+    pub(super) fn step(&mut self, now: MonoTime, state: &State) -> Vec<i64> {
         self.next_slice = now.plus_ms(PAUSE_MS);
         let all = state.transactions();
         let slice = self.walk.slice(|from| all.ids_from(from), |_, _| 1);
@@ -38,7 +38,7 @@ impl IdExpiry {
         oldest.filter(|id| all.by_producer(*id).is_some_and(|record| is_expired(all, record, self.time))).collect()
     }
 
-    pub fn is_done(&self) -> bool {
+    pub(super) fn is_done(&self) -> bool {
         self.walk == Walk::Done && self.expired.is_empty()
     }
 }

@@ -123,7 +123,7 @@ struct Cause {
 }
 
 impl Journals {
-    pub fn new(now: MonoTime) -> Journals {
+    pub(super) fn new(now: MonoTime) -> Journals {
         Journals {
             journals: BTreeMap::new(),
             progress: Progress::default(),
@@ -134,7 +134,7 @@ impl Journals {
     }
 
     /// Adds a group's notes to its journal.
-    pub fn take(&mut self, now: MonoTime, group_id: &str, notes: Vec<Note>) {
+    pub(super) fn take(&mut self, now: MonoTime, group_id: &str, notes: Vec<Note>) {
         if notes.is_empty() {
             return;
         }
@@ -159,7 +159,7 @@ impl Journals {
     }
 
     /// The latest time at which the group's members or their partitions may have changed.
-    pub fn changed_at(&self, group_id: &str) -> MonoTime {
+    pub(super) fn changed_at(&self, group_id: &str) -> MonoTime {
         self.journals.get(group_id).map_or(self.forgotten_at, |journal| journal.changed_at)
     }
 
@@ -203,7 +203,7 @@ impl Note {
 
 impl Departure {
     /// The kinds of event that say so.
-    pub const KINDS: [&str; 6] =
+    pub(super) const KINDS: [&str; 6] =
         [DISCONNECTED, LEFT, SESSION_EXPIRED, MISSED_BARRIER, REBALANCE_TIMED_OUT, NEVER_SYNCED];
 }
 
@@ -362,7 +362,7 @@ impl Entry {
 
 impl Who {
     /// With names of a bounded length.
-    pub fn abridged(&self) -> RebalanceMember {
+    pub(super) fn abridged(&self) -> RebalanceMember {
         RebalanceMember {
             member_id: shortened(&self.member_id),
             instance_id: self.instance_id.as_deref().map(shortened),

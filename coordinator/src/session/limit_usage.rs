@@ -31,7 +31,7 @@ pub(super) struct LimitUsage {
 }
 
 impl LimitUsage {
-    pub fn next_deadline(&self) -> Option<MonoTime> {
+    pub(super) fn next_deadline(&self) -> Option<MonoTime> {
         self.has_news.then_some(self.next_review)
     }
 

@@ -27,7 +27,7 @@ struct LiveGroup {
 
 impl LiveGroups {
     /// Adds the next groups in order of id. Returns whether they were the last.
-    pub fn read_slice(&mut self, session: &Session) -> bool {
+    pub(crate) fn read_slice(&mut self, session: &Session) -> bool {
         let from = self.0.last_key_value().map_or(Bound::Unbounded, |(id, _)| Bound::Excluded(id.as_str()));
         let mut ids: BTreeSet<&str> = session.groups.ids_from(from).take(SLICE_GROUPS).collect_tree();
         ids.extend(session.consumers.ids_from(from).take(SLICE_GROUPS));
@@ -50,7 +50,7 @@ impl LiveGroups {
     }
 
     /// In order of id. `state` must not be newer than the first slice: a group that started since would be listed as empty.
-    pub fn list(&self, state: &State, request: &ListRequest) -> ListResponse {
+    pub(crate) fn list(&self, state: &State, request: &ListRequest) -> ListResponse {
         let stored = state.groups().map(|(id, stored)| (id, stored.protocol_type.as_str()));
         let unstored = self.0.iter().filter(|(id, live)| live.has_classic_session && state.group(id).is_none());
         let groups =

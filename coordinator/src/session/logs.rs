@@ -32,7 +32,7 @@ pub(super) struct Log {
 }
 
 impl Logs {
-    pub fn report(&mut self, now: MonoTime, state: &State, broker: NodeId, logs: Vec<LogBounds>) {
+    pub(super) fn report(&mut self, now: MonoTime, state: &State, broker: NodeId, logs: Vec<LogBounds>) {
         if ms_between(self.pruned_at, now) >= PRUNE_INTERVAL_MS || has_doubled(self.pruned_count, self.topics.len()) {
             self.topics.retain(|id, _| state.topic_name(*id).is_some());
             (self.pruned_at, self.pruned_count) = (now, self.topics.len());
@@ -52,25 +52,25 @@ impl Logs {
     }
 
     /// As last reported, however long ago.
-    pub fn last(&self, topic: TopicId, index: i32) -> Option<&Log> {
+    pub(super) fn last(&self, topic: TopicId, index: i32) -> Option<&Log> {
         self.topics.get(&topic)?.get(&index).map(Box::as_ref)
     }
 
     /// The log and the time at which it was last confirmed, if its present leader has done so lately.
-    pub fn current(&self, now: MonoTime, state: &State, topic: TopicId, index: i32) -> Option<(&Log, MonoTime)> {
+    pub(super) fn current(&self, now: MonoTime, state: &State, topic: TopicId, index: i32) -> Option<(&Log, MonoTime)> {
         let (log, leader) = (self.last(topic, index)?, state.partition(topic, index)?.leader?);
         let at = *self.reported_at.get(&leader)?;
         (log.reporter == Some(leader) && ms_between(at, now) <= REPORT_AGE_MS_MAX).then_some((log, at))
     }
 
     /// The broker with the lowest id among those that report.
-    pub fn first_reporter(&self, now: MonoTime) -> Option<NodeId> {
+    pub(super) fn first_reporter(&self, now: MonoTime) -> Option<NodeId> {
         self.reported_at.iter().find(|(_, at)| ms_between(**at, now) <= REPORT_AGE_MS_MAX).map(|(id, _)| *id)
     }
 }
 
 impl Log {
-    pub fn update(&mut self, now: MonoTime, bounds: LogBounds) {
+    pub(super) fn update(&mut self, now: MonoTime, bounds: LogBounds) {
         let (start, end) = (bounds.log_start_offset, bounds.end_offset);
         if end < start {
             self.deleted_markers = end..start;
@@ -95,33 +95,33 @@ impl Log {
     }
 
     /// The records that a group at `offset` has not read. Markers at the end of the log alone are no lag.
-    pub fn lag(&self, offset: Offset) -> i64 {
+    pub(super) fn lag(&self, offset: Offset) -> i64 {
         let LogBounds { log_start_offset, high_watermark, end_offset, has_open_transaction, .. } = self.bounds;
         let has_records = offset.0.max(log_start_offset) < end_offset || has_open_transaction;
         if has_records { offset.lag_in(Offset(log_start_offset)..Offset(high_watermark)) } else { 0 }
     }
 
     /// The offsets that a group at `offset` can no longer read. Markers alone are no loss.
-    pub fn deleted(&self, offset: Offset) -> Range<i64> {
+    pub(super) fn deleted(&self, offset: Offset) -> Range<i64> {
         let start = self.bounds.log_start_offset;
         let has_only_markers = self.deleted_markers.end == start && self.deleted_markers.contains(&offset.0);
         if has_only_markers { start..start } else { offset.0.min(start)..start }
     }
 
     /// For at least how long a record from `offset` on has been readable; 0 if there is none. Too low by at most a fifth.
-    pub fn waiting_ms(&self, now: MonoTime, offset: Offset) -> i64 {
+    pub(super) fn waiting_ms(&self, now: MonoTime, offset: Offset) -> i64 {
         let offset = offset.0.max(self.bounds.log_start_offset);
         self.ends.iter().find(|(_, end)| *end > offset).map_or(0, |(at, _)| ms_between(*at, now))
     }
 
     /// The end as of `age_ms` ago, or the first that was reported.
-    pub fn end_before(&self, now: MonoTime, age_ms: i64) -> Offset {
+    pub(super) fn end_before(&self, now: MonoTime, age_ms: i64) -> Offset {
         let sample = self.ends.iter().rfind(|(at, _)| ms_between(*at, now) >= age_ms).or(self.ends.first());
         Offset(sample.map_or(0, |(_, end)| *end))
     }
 
     /// For how long the end has not grown.
-    pub fn unchanged_ms(&self, now: MonoTime) -> i64 {
+    pub(super) fn unchanged_ms(&self, now: MonoTime) -> i64 {
         self.ends.last().map_or(0, |(at, _)| ms_between(*at, now))
     }
 }

@@ -41,7 +41,7 @@ struct Stream {
 }
 
 impl Markers {
-    pub fn start(&mut self, now: MonoTime, state: &State, record: &TransactionalIdRecord) {
+    pub(super) fn start(&mut self, now: MonoTime, state: &State, record: &TransactionalIdRecord) {
         let latest = record.latest.unwrap_or_default();
         let marker = TransactionMarker {
             producer_id: latest.producer_id,
@@ -58,24 +58,24 @@ impl Markers {
         }
     }
 
-    pub fn remove(&mut self, producer_id: i64) {
+    pub(super) fn remove(&mut self, producer_id: i64) {
         self.pending.remove(&producer_id);
         for stream in self.streams.values_mut() {
             stream.unsent.remove(&producer_id);
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.pending.is_empty()
     }
 
     /// One of the partitions that have not reported this producer's marker.
-    pub fn missing(&self, producer_id: i64) -> Option<PartitionKey> {
+    pub(super) fn missing(&self, producer_id: i64) -> Option<PartitionKey> {
         self.pending.get(&producer_id)?.partitions.keys().next().copied()
     }
 
     /// Returns whether this was the last report of its transaction.
-    pub fn written(&mut self, marker: &TransactionMarker) -> bool {
+    pub(super) fn written(&mut self, marker: &TransactionMarker) -> bool {
         let Some(pending) = self.pending_of(marker) else { return false };
         for key in marker.partitions.iter().filter_map(partition_key) {
             pending.partitions.remove(&key);
@@ -87,7 +87,7 @@ impl Markers {
         is_last
     }
 
-    pub fn failed(&mut self, now: MonoTime, marker: &TransactionMarker) {
+    pub(super) fn failed(&mut self, now: MonoTime, marker: &TransactionMarker) {
         let Some(pending) = self.pending_of(marker) else { return };
         for key in marker.partitions.iter().filter_map(partition_key) {
             pending.partitions.entry(key).and_modify(|delivery| delivery.resend_at = Some(now));
@@ -95,7 +95,7 @@ impl Markers {
     }
 
     /// Follows leader changes, failures and deleted topics. Returns the producer ids that have no partition left.
-    pub fn reroute(&mut self, now: MonoTime, state: &State) -> Vec<i64> {
+    pub(super) fn reroute(&mut self, now: MonoTime, state: &State) -> Vec<i64> {
         let mut finished = Vec::new();
         for (producer_id, pending) in &mut self.pending {
             pending.route(now, state, &mut self.streams);
@@ -107,7 +107,7 @@ impl Markers {
         finished
     }
 
-    pub fn poll(
+    pub(super) fn poll(
         &mut self,
         now: MonoTime,
         ticket: Ticket,
@@ -131,7 +131,7 @@ impl Markers {
     }
 
     /// Answers the polls that have markers or are due.
-    pub fn send(&mut self, now: MonoTime, out: &mut Vec<Effect>) {
+    pub(super) fn send(&mut self, now: MonoTime, out: &mut Vec<Effect>) {
         for (broker, stream) in &mut self.streams {
             let Some((ticket, due)) = stream.poll else { continue };
             let (mut markers, mut room) = (Vec::new(), BATCH_PARTITIONS_MAX);
@@ -153,7 +153,7 @@ impl Markers {
         }
     }
 
-    pub fn next_deadline(&self) -> Option<MonoTime> {
+    pub(super) fn next_deadline(&self) -> Option<MonoTime> {
         self.streams.values().filter_map(|stream| Some(stream.poll?.1)).min()
     }
 

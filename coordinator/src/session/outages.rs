@@ -73,7 +73,7 @@ impl Session {
 
 impl Outages {
     /// Whether a closed connection says nothing about its member (REPLICATION Q10).
-    pub fn excuses_closes(&self, now: MonoTime) -> bool {
+    pub(super) fn excuses_closes(&self, now: MonoTime) -> bool {
         now < self.unsettled_until
     }
 }
@@ -83,7 +83,7 @@ impl Outage {
     ///
     /// A deadline that was first due before this outage stays. Else a broker that fails again and again would keep dead
     /// members for ever.
-    pub fn extend(self, deadline: &mut MonoTime, extension: &mut Extension, session_timeout_ms: u32) {
+    pub(super) fn extend(self, deadline: &mut MonoTime, extension: &mut Extension, session_timeout_ms: u32) {
         let from = if *deadline == extension.to { extension.from } else { *deadline };
         let to = self.earliest_deadline(session_timeout_ms);
         if from > self.began && to > *deadline {

@@ -33,11 +33,11 @@ pub(super) struct PlanRun {
 }
 
 impl PlanRun {
-    pub fn restore(machine: &Machine, now: MonoTime) -> PlanRun {
+    pub(super) fn restore(machine: &Machine, now: MonoTime) -> PlanRun {
         PlanRun { next_look: machine.state().plan().map(|_| now), ..PlanRun::default() }
     }
 
-    pub fn next_deadline(&self) -> Option<MonoTime> {
+    pub(super) fn next_deadline(&self) -> Option<MonoTime> {
         self.next_look.filter(|_| !self.is_settling)
     }
 }

@@ -100,7 +100,7 @@ pub(super) struct Growth {
 
 impl Progress {
     /// Returns the partition's previous offset, if that was committed so recently that it may not be stored yet.
-    pub fn take(&mut self, now: MonoTime, position: &Position<'_>) -> Option<Offset> {
+    pub(super) fn take(&mut self, now: MonoTime, position: &Position<'_>) -> Option<Offset> {
         if now.since(self.pruned_at).as_millis() >= WINDOW_MS.into() {
             self.pruned_at = now;
             self.prune(now);
@@ -153,19 +153,19 @@ impl Progress {
         }
     }
 
-    pub fn cycle(&self, group_id: &str) -> Option<&Cycle> {
+    pub(super) fn cycle(&self, group_id: &str) -> Option<&Cycle> {
         self.cycles.get(group_id)
     }
 
     /// The next group with this id may be another application.
-    pub fn forget(&mut self, group_id: &str) {
+    pub(super) fn forget(&mut self, group_id: &str) {
         self.cycles.remove(group_id);
         let topics = self.groups.remove(group_id).unwrap_or_default();
         self.partition_count -= topics.values().map(BTreeMap::len).sum::<usize>();
     }
 
     /// Call it before each commit. It searches only after enough new partitions to pay for that.
-    pub fn forget_deleted_topics(&mut self, state: &State) {
+    pub(super) fn forget_deleted_topics(&mut self, state: &State) {
         if has_doubled(self.searched_count, self.partition_count) {
             self.groups.values_mut().for_each(|topics| topics.retain(|name, _| state.topic(name).is_some()));
             self.recount();
@@ -174,16 +174,16 @@ impl Progress {
         self.searched_count = self.searched_count.min(self.partition_count);
     }
 
-    pub fn windows(&self, group_id: &str, topic: &str) -> Option<&Windows> {
+    pub(super) fn windows(&self, group_id: &str, topic: &str) -> Option<&Windows> {
         self.groups.get(group_id)?.get(topic)
     }
 
     /// Whether the commits of further partitions go unnoticed.
-    pub fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.partition_count >= PARTITIONS_MAX
     }
 
-    pub fn answer(&self, now: MonoTime, group_id: &str) -> Vec<CommitProgress> {
+    pub(super) fn answer(&self, now: MonoTime, group_id: &str) -> Vec<CommitProgress> {
         let topics = self.groups.get(group_id).into_iter().flatten();
         let partitions =
             topics.flat_map(|(topic, partitions)| partitions.iter().map(move |(index, w)| (topic, index, w)));
@@ -239,27 +239,27 @@ impl Window {
         }
     }
 
-    pub fn advanced_count(&self) -> i64 {
+    pub(super) fn advanced_count(&self) -> i64 {
         self.last.offset.saturating_sub(self.older.offset)
     }
 
     /// The partition's own cycle; `None` until a member has advanced its offset.
-    pub fn cycle_ms(&self) -> Option<i64> {
+    pub(super) fn cycle_ms(&self) -> Option<i64> {
         self.waits_ms.into_iter().flatten().max()
     }
 
     /// Whether members commit the same offsets again and again.
-    pub fn is_looping(&self) -> bool {
+    pub(super) fn is_looping(&self) -> bool {
         self.rewinds.count >= LOOP_REWINDS_MIN
     }
 
     /// For how long the next record had waited at the last commit.
-    pub fn behind_ms(&self) -> i64 {
+    pub(super) fn behind_ms(&self) -> i64 {
         self.last.behind_ms
     }
 
     /// `None` unless the lag has grown over the window.
-    pub fn growth(&self) -> Option<Growth> {
+    pub(super) fn growth(&self) -> Option<Growth> {
         let (grown, over_ms) = (self.last.lag? - self.older.lag?, ms_between(self.older.at, self.last.at));
         (grown > 0 && over_ms > 0).then(|| Growth {
             lag_per_ms: grown as f64 / over_ms as f64,
@@ -267,7 +267,7 @@ impl Window {
         })
     }
 
-    pub fn rise(&self) -> Rise {
+    pub(super) fn rise(&self) -> Rise {
         let (low, high) = (self.low, self.high);
         let (over_ms, added) = (ms_between(low.at, high.at), high.lag.unwrap_or(0) - low.lag.unwrap_or(0));
         let added_ms = added.saturating_mul(over_ms) / high.offset.saturating_sub(low.offset).max(1);
@@ -320,7 +320,7 @@ impl Rewinds {
 
 impl Rise {
     /// Both must have grown. A burst's records age while the lag falls, and more writes add to a delayed consumer's lag.
-    pub fn exceeds(&self, ms: i64) -> bool {
+    pub(super) fn exceeds(&self, ms: i64) -> bool {
         self.added_ms >= ms && self.aged_ms >= ms
     }
 }

@@ -32,7 +32,7 @@ pub(super) struct ReachReport {
 
 impl ReachReport {
     /// Keeps only registered brokers, which bounds its size.
-    pub fn new(state: &State, request: &BrokerHeartbeatRequest) -> ReachReport {
+    pub(super) fn new(state: &State, request: &BrokerHeartbeatRequest) -> ReachReport {
         let current = |peers: &[IsrMember]| -> BTreeSet<BrokerRegistration> {
             let registrations =
                 peers.iter().map(|peer| BrokerRegistration { id: NodeId(peer.broker_id), epoch: peer.broker_epoch });

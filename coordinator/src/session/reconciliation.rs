@@ -41,27 +41,27 @@ pub(super) struct Step {
 }
 
 impl<T: Copy + Ord> Ownership<T> {
-    pub fn is_reconciled(&self) -> bool {
+    pub(super) fn is_reconciled(&self) -> bool {
         self.revoking.is_empty() && self.assigned.keys().eq(&self.target)
     }
 
     /// Whether the member only waits for others to release items.
-    pub fn is_waiting(&self) -> bool {
+    pub(super) fn is_waiting(&self) -> bool {
         self.revoking.is_empty() && self.assigned.len() < self.target.len()
     }
 
     /// Whether the member owns items that it should give up.
-    pub fn has_surplus(&self) -> bool {
+    pub(super) fn has_surplus(&self) -> bool {
         !self.revoking.is_empty() || self.assigned.keys().any(|item| !self.target.contains(item))
     }
 
-    pub fn owned(&self) -> impl Iterator<Item = &T> {
+    pub(super) fn owned(&self) -> impl Iterator<Item = &T> {
         self.assigned.keys().chain(self.revoking.keys())
     }
 
     /// Whether a heartbeat may have `epoch`. Until a member's first heartbeat to this leader, its own epoch is only a lower
     /// bound, and `upper_bound` is the group's assignment epoch.
-    pub fn accepts(&self, epoch: i32, upper_bound: Option<i32>, reported: Option<&BTreeSet<T>>) -> bool {
+    pub(super) fn accepts(&self, epoch: i32, upper_bound: Option<i32>, reported: Option<&BTreeSet<T>>) -> bool {
         let owns = |item: &T| self.assigned.contains_key(item) || self.revoking.contains_key(item);
         let has_missed_response =
             epoch == self.previous_epoch && reported.is_some_and(|reported| reported.iter().all(owns));
@@ -69,7 +69,7 @@ impl<T: Copy + Ord> Ownership<T> {
     }
 
     /// [`Ownership::reconcile`] for an accepted heartbeat.
-    pub fn heartbeat(&mut self, target_epoch: i32, report: Report<'_, T>, claims: &mut impl Claims<T>) -> Step {
+    pub(super) fn heartbeat(&mut self, target_epoch: i32, report: Report<'_, T>, claims: &mut impl Claims<T>) -> Step {
         let Report { epoch, owned } = report;
         self.epoch = self.epoch.max(epoch);
         let step = self.reconcile(target_epoch, epoch == 0, owned, claims);
@@ -82,7 +82,7 @@ impl<T: Copy + Ord> Ownership<T> {
     /// Takes one step towards the target: the member first gives up items, and then gets the free ones.
     ///
     /// `reported` is what the member says it owns.
-    pub fn reconcile(
+    pub(super) fn reconcile(
         &mut self,
         target_epoch: i32,
         is_joining: bool,
@@ -119,7 +119,7 @@ impl<T: Copy + Ord> Ownership<T> {
     }
 
     /// A static member that has left uses nothing, so it keeps only the items of its target.
-    pub fn release_if_away(&mut self, claims: &mut impl Claims<T>) {
+    pub(super) fn release_if_away(&mut self, claims: &mut impl Claims<T>) {
         if self.epoch == EPOCH_AWAY {
             self.revoke_surplus();
             self.release(claims);
@@ -127,7 +127,7 @@ impl<T: Copy + Ord> Ownership<T> {
     }
 
     /// For a member that uses nothing. It keeps its target, so no other member gets those items.
-    pub fn release_all(&mut self, claims: &mut impl Claims<T>) {
+    pub(super) fn release_all(&mut self, claims: &mut impl Claims<T>) {
         self.revoking.append(&mut self.assigned);
         self.release(claims);
     }

@@ -17,12 +17,19 @@ pub(super) struct Events {
 }
 
 impl Events {
-    pub fn new(now: MonoTime) -> Events {
+    pub(super) fn new(now: MonoTime) -> Events {
         Events { timeline: Timeline::default(), session: now.0 | 1 }
     }
 
     /// `details` has the fields that only some kinds of event have.
-    pub fn record(&mut self, now: MonoTime, group_id: &str, kind: &str, member: Option<&Who>, details: GroupEvent) {
+    pub(super) fn record(
+        &mut self,
+        now: MonoTime,
+        group_id: &str,
+        kind: &str,
+        member: Option<&Who>,
+        details: GroupEvent,
+    ) {
         let event = GroupEvent {
             session: self.session,
             sequence: self.timeline.end(),

@@ -53,18 +53,18 @@ struct Request {
 impl TransactionSessions {
     /// Transactions are taken over when the first command settles. Commands of an earlier session on this node may still be queued
     /// ahead of it.
-    pub fn restore(state: &State, now: MonoTime) -> TransactionSessions {
+    pub(super) fn restore(state: &State, now: MonoTime) -> TransactionSessions {
         let next_expiry = (state.transactions().id_count() > 0).then_some(now);
         TransactionSessions { next_expiry, ..TransactionSessions::default() }
     }
 
-    pub fn next_deadline(&self) -> Option<MonoTime> {
+    pub(super) fn next_deadline(&self) -> Option<MonoTime> {
         let timer = self.timers.first().map(|(at, _)| *at);
         let slice = self.id_expiry.as_ref().map(|expiry| expiry.next_slice);
         [timer, slice, self.next_retry, self.next_expiry, self.markers.next_deadline()].into_iter().flatten().min()
     }
 
-    pub fn withdraw(&mut self, ticket: Ticket) {
+    pub(super) fn withdraw(&mut self, ticket: Ticket) {
         self.requests.remove(&ticket);
     }
 

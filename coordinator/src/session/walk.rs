@@ -13,7 +13,7 @@ pub(super) enum Walk {
 
 impl Walk {
     /// The next entries, until their `row_count` reaches [`SLICE_ROWS`]. `entries` gives the table from a bound on.
-    pub fn slice<'a, T, I: Iterator<Item = (&'a str, T)>>(
+    pub(super) fn slice<'a, T, I: Iterator<Item = (&'a str, T)>>(
         &mut self,
         entries: impl FnOnce(Bound<String>) -> I,
         row_count: impl Fn(&str, &T) -> usize,

@@ -44,7 +44,7 @@ pub(super) trait WorkingCopy {
 }
 
 impl<G: WorkingCopy, H> WorkingCopies<G, H> {
-    pub fn restore<'a>(state: &State, ids: impl Iterator<Item = &'a str>, now: MonoTime) -> Self {
+    pub(super) fn restore<'a>(state: &State, ids: impl Iterator<Item = &'a str>, now: MonoTime) -> Self {
         let mut copies = Self { live: BTreeMap::new(), due: BTreeSet::new(), touched: BTreeSet::new() };
         for id in ids {
             copies.reload(now, state, id);
@@ -52,33 +52,33 @@ impl<G: WorkingCopy, H> WorkingCopies<G, H> {
         copies
     }
 
-    pub fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.live.len()
     }
 
-    pub fn ids_from<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a str> + use<'a, G, H> {
+    pub(super) fn ids_from<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a str> + use<'a, G, H> {
         self.live.range::<str, _>((from, Bound::Unbounded)).map(|(id, _)| id.as_str())
     }
 
-    pub fn next_deadline(&self) -> Option<MonoTime> {
+    pub(super) fn next_deadline(&self) -> Option<MonoTime> {
         self.due.first().map(|(due, _)| *due)
     }
 
-    pub fn get(&self, id: &str) -> Option<&G> {
+    pub(super) fn get(&self, id: &str) -> Option<&G> {
         self.live.get(id).map(|live| &live.group)
     }
 
     /// For changes that are not stored, and bring no deadline forward.
-    pub fn groups_mut(&mut self) -> impl Iterator<Item = &mut G> {
+    pub(super) fn groups_mut(&mut self) -> impl Iterator<Item = &mut G> {
         self.live.values_mut().map(|live| &mut live.group)
     }
 
-    pub fn live_mut(&mut self, id: &str) -> Option<&mut Live<G, H>> {
+    pub(super) fn live_mut(&mut self, id: &str) -> Option<&mut Live<G, H>> {
         self.live.get_mut(id).map(Box::as_mut)
     }
 
     /// A group to change. [`WorkingCopies::take_due`] returns its id at the end of the step.
-    pub fn open(&mut self, id: &str) -> Option<&mut Live<G, H>> {
+    pub(super) fn open(&mut self, id: &str) -> Option<&mut Live<G, H>> {
         let live = self.live.get_mut(id)?;
         if !self.touched.contains(id) {
             self.touched.insert(id.to_owned());
@@ -86,14 +86,14 @@ impl<G: WorkingCopy, H> WorkingCopies<G, H> {
         Some(live.as_mut())
     }
 
-    pub fn insert(&mut self, id: &str, group: G) {
+    pub(super) fn insert(&mut self, id: &str, group: G) {
         let live = Live { group, in_flight: None, queued: Vec::new(), has_proposed: false, due: None };
         self.live.insert(id.to_owned(), Box::new(live));
         self.schedule(id);
     }
 
     /// Holds a response until the group's present state is stored. Returns it if it can be sent now.
-    pub fn hold(&mut self, id: &str, response: H) -> Option<H> {
+    pub(super) fn hold(&mut self, id: &str, response: H) -> Option<H> {
         let Some(live) = self.open(id).filter(|_| !mutant!("assign-stored-first")) else { return Some(response) };
         // A change from an earlier session may still be applied, and contradict this response. A new version excludes it.
         let needs_version = !live.has_proposed && !mutant!("assign-new-version");
@@ -109,13 +109,13 @@ impl<G: WorkingCopy, H> WorkingCopies<G, H> {
 
     /// The groups that this step has used or whose timers are due. The caller runs their timers, proposes their changes and
     /// calls [`WorkingCopies::schedule`].
-    pub fn take_due(&mut self, now: MonoTime) -> BTreeSet<String> {
+    pub(super) fn take_due(&mut self, now: MonoTime) -> BTreeSet<String> {
         let mut ids = std::mem::take(&mut self.touched);
         ids.extend(self.due.iter().take_while(|(due, _)| *due <= now).map(|(_, id)| id.clone()));
         ids
     }
 
-    pub fn schedule(&mut self, id: &str) {
+    pub(super) fn schedule(&mut self, id: &str) {
         let Some(live) = self.live.get_mut(id) else { return };
         let due = live.group.next_deadline();
         if let Some(before) = std::mem::replace(&mut live.due, due) {
@@ -126,7 +126,7 @@ impl<G: WorkingCopy, H> WorkingCopies<G, H> {
 
     /// Ends the command in flight, and returns the responses to send. If it was refused, the group returns to its stored state,
     /// and the caller sends [`not_stored`] in place of each response.
-    pub fn settle(&mut self, now: MonoTime, state: &State, id: &str, is_stored: bool) -> Vec<H> {
+    pub(super) fn settle(&mut self, now: MonoTime, state: &State, id: &str, is_stored: bool) -> Vec<H> {
         let Some(live) = self.open(id) else { return Vec::new() };
         let mut responses = live.in_flight.take().unwrap_or_default();
         if !is_stored || live.group.is_finished() {
@@ -138,7 +138,7 @@ impl<G: WorkingCopy, H> WorkingCopies<G, H> {
 
     /// Reloads the group if the registries are ahead, and returns whether they were. A command that an earlier session gave up
     /// on may be applied after this session has started.
-    pub fn refresh(&mut self, now: MonoTime, state: &State, id: &str) -> bool {
+    pub(super) fn refresh(&mut self, now: MonoTime, state: &State, id: &str) -> bool {
         let is_outdated = match self.live.get(id) {
             Some(live) => !live.is_in_flight() && !live.needs_command() && !live.group.has_stored_version(state),
             None => G::has_stored_members(state, id),
@@ -160,12 +160,12 @@ impl<G: WorkingCopy, H> WorkingCopies<G, H> {
 }
 
 impl<G: WorkingCopy, H> Live<G, H> {
-    pub fn is_in_flight(&self) -> bool {
+    pub(super) fn is_in_flight(&self) -> bool {
         self.in_flight.is_some()
     }
 
     /// Returns whether the caller must now propose the group's change. The queued responses then wait for it.
-    pub fn start_command(&mut self) -> bool {
+    pub(super) fn start_command(&mut self) -> bool {
         let starts = !self.is_in_flight() && self.needs_command();
         if starts {
             self.in_flight = Some(std::mem::take(&mut self.queued));

@@ -66,7 +66,7 @@ type Read = Box<dyn FnOnce(&Session, &Machine) + Send>;
 
 /// The handle to the sessions, while this node leads.
 #[derive(Clone)]
-pub struct Sessions {
+pub(crate) struct Sessions {
     entrance: watch::Receiver<Option<Entrance>>,
     tickets: Arc<AtomicU64>,
 }
@@ -132,7 +132,7 @@ impl Sessions {
     }
 
     /// Returns once this node leads and answers.
-    pub async fn wait_until_leading(&mut self) -> bool {
+    pub(crate) async fn wait_until_leading(&mut self) -> bool {
         self.entrance.wait_for(Option::is_some).await.is_ok()
     }
 }
@@ -176,7 +176,7 @@ impl Drop for Withdrawal {
 }
 
 /// Runs the sessions whenever Raft makes this node the leader.
-pub struct LeaderRunner {
+pub(crate) struct LeaderRunner {
     pub node_id: u64,
     /// How others reach this node.
     pub address: String,
@@ -195,7 +195,7 @@ type Proposed = (Vec<ProposalId>, Result<Answers, ProposeError>);
 
 impl LeaderRunner {
     /// Returns the handle, and the task to spawn. The task ends with `stop`.
-    pub fn start(self) -> (Sessions, impl Future<Output = ()> + Send) {
+    pub(crate) fn start(self) -> (Sessions, impl Future<Output = ()> + Send) {
         let (opener, entrance) = watch::channel(None);
         (Sessions { entrance, tickets: Arc::default() }, self.run(opener))
     }

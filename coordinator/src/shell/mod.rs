@@ -3,9 +3,9 @@
 //! Each module uses only those after it: `coordinator`, `grpc`, `leader`, `restore`, `backup`, `membership`, `raft`.
 
 pub mod backup;
-pub mod coordinator;
+pub(crate) mod coordinator;
 pub(crate) mod grpc;
-pub mod leader;
+pub(crate) mod leader;
 pub(crate) mod membership;
 pub mod raft;
 pub mod restore;

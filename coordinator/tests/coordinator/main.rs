@@ -3,7 +3,7 @@
 mod cluster;
 mod corpus;
 #[path = "../../../tests/fuzz/src/group_targets.rs"]
-mod group_targets;
+pub mod group_targets;
 mod limits;
 mod machine;
 mod planner;
@@ -14,5 +14,5 @@ mod replay;
 mod services;
 mod support;
 #[path = "../../../tests/fuzz/src/text_targets.rs"]
-mod text_targets;
+pub mod text_targets;
 mod tokens;

@@ -36,12 +36,12 @@ pub(crate) struct Children {
 
 impl Directory {
     /// Does nothing if the directory exists.
-    pub fn create(root: &Path) -> io::Result<()> {
+    pub(crate) fn create(root: &Path) -> io::Result<()> {
         // Metadata backups hold password hashes.
         create_durably(root, 0o700)
     }
 
-    pub fn open(root: &Path) -> io::Result<(Directory, LocalFileSystem)> {
+    pub(crate) fn open(root: &Path) -> io::Result<(Directory, LocalFileSystem)> {
         match fs::metadata(root) {
             Ok(metadata) if metadata.is_dir() => {}
             Ok(_) => return Err(not_a_directory(root)),
@@ -56,13 +56,13 @@ impl Directory {
     }
 
     /// Without this check, a directory on a lost mount would look empty.
-    pub async fn check_present(&self) -> io::Result<()> {
+    pub(crate) async fn check_present(&self) -> io::Result<()> {
         let found = tokio::fs::metadata(&self.root).await;
         found.map(drop).map_err(|cause| io::Error::new(cause.kind(), format!("{}: {cause}", self.root.display())))
     }
 
     /// Leaves out the objects with keys up to `after`, and names that are no valid keys, at which `object_store` ends its listing.
-    pub fn children(
+    pub(crate) fn children(
         &self,
         folder: String,
         after: Option<String>,
@@ -72,7 +72,7 @@ impl Directory {
     }
 
     /// All objects below `folder` with keys above `after`, in order. `wait` is the time limit for each folder.
-    pub async fn list(&self, folder: String, after: Option<String>, wait: Duration) -> io::Result<Vec<Listed>> {
+    pub(crate) async fn list(&self, folder: String, after: Option<String>, wait: Duration) -> io::Result<Vec<Listed>> {
         let (mut all, mut pending) = (Vec::new(), vec![folder]);
         while let Some(folder) = pending.pop() {
             let found = tokio::time::timeout(wait, self.children(folder, after.clone())).await??;
@@ -84,7 +84,12 @@ impl Directory {
     }
 
     /// Stores the object durably. With [`PutMode::Create`], a conflict is no error.
-    pub async fn write(&self, key: &object_store::path::Path, payload: PutPayload, mode: PutMode) -> io::Result<()> {
+    pub(crate) async fn write(
+        &self,
+        key: &object_store::path::Path,
+        payload: PutPayload,
+        mode: PutMode,
+    ) -> io::Result<()> {
         if key.filename().is_none_or(is_staging) {
             return Err(io::Error::other("a directory cannot hold an object of this name"));
         }
@@ -102,12 +107,12 @@ impl Directory {
         .await?
     }
 
-    pub fn note_change(&self) {
+    pub(crate) fn note_change(&self) {
         self.was_changed.store(true, Relaxed);
     }
 
     /// Removes what killed writers left below `folder`. Listings do not show it, so garbage collection cannot.
-    pub async fn sweep(&self, folder: &str) {
+    pub(crate) async fn sweep(&self, folder: &str) {
         if self.was_changed.load(Relaxed) {
             let (root, folder) = (self.root.clone(), self.root.join(folder));
             // The next listing tries again.

@@ -8,7 +8,7 @@ use std::str::FromStr;
 pub(crate) struct Environment(BTreeMap<String, String>);
 
 impl Environment {
-    pub fn new(variables: impl IntoIterator<Item = (String, String)>) -> Environment {
+    pub(crate) fn new(variables: impl IntoIterator<Item = (String, String)>) -> Environment {
         let is_used = |name: &str| {
             ["AWS_", "AZURE_", "GOOGLE_"].iter().any(|prefix| name.starts_with(prefix))
                 || ["HOME", "IDENTITY_ENDPOINT"].contains(&name)
@@ -17,16 +17,16 @@ impl Environment {
     }
 
     /// The process's variables that are valid text.
-    pub fn of_process() -> impl Iterator<Item = (String, String)> {
+    pub(crate) fn of_process() -> impl Iterator<Item = (String, String)> {
         std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
     }
 
-    pub fn value(&self, name: &str) -> Option<&str> {
+    pub(crate) fn value(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
 
     /// The variables with this prefix that `object_store` knows.
-    pub fn settings<K: FromStr>(&self, prefix: &str) -> Result<Vec<(K, &str)>, String> {
+    pub(crate) fn settings<K: FromStr>(&self, prefix: &str) -> Result<Vec<(K, &str)>, String> {
         let mut settings = Vec::new();
         for (name, value) in self.0.iter().filter(|(name, _)| name.starts_with(prefix)) {
             let Ok(key) = name.to_ascii_lowercase().parse() else { continue };
@@ -40,7 +40,7 @@ impl Environment {
     }
 
     /// Replaces each secret in `text` with the name of its variable.
-    pub fn redact(&self, text: &str) -> String {
+    pub(crate) fn redact(&self, text: &str) -> String {
         let is_secret = |(name, value): &(&String, &String)| {
             let is_named_so = ["KEY", "SECRET", "TOKEN"].iter().any(|word| name.contains(word));
             // Replacing a short value would garble ordinary words, and so give it away.

@@ -76,17 +76,17 @@ pub(crate) struct Listing(pub BTreeMap<Name, (ObjectId, u64)>);
 pub(crate) type Name = ((u64, u64, u32, u64, u32), u32);
 
 impl Listing {
-    pub fn new(listed: Vec<(ObjectId, u64)>) -> Listing {
+    pub(crate) fn new(listed: Vec<(ObjectId, u64)>) -> Listing {
         Listing(listed.into_iter().map(|(id, bytes)| (name(id), (id, bytes))).collect())
     }
 
     /// An object of another size counts as missing.
-    pub fn has(&self, entry: &ObjectEntry) -> bool {
+    pub(crate) fn has(&self, entry: &ObjectEntry) -> bool {
         let bytes = entry.data_bytes.saturating_add(u64::from(entry.footer_bytes) + footer::TRAILER_BYTES);
         self.0.get(&name(id_of(entry))).is_some_and(|(_, listed)| *listed == bytes)
     }
 
-    pub fn ids(&self) -> Vec<ObjectId> {
+    pub(crate) fn ids(&self) -> Vec<ObjectId> {
         self.0.values().map(|(id, _)| *id).collect()
     }
 }

@@ -21,7 +21,11 @@ pub(crate) struct Parts<E>(BoxStream<'static, Result<Bytes, E>>);
 
 impl Hedge {
     /// The outcome of `first`, unless one of up to two calls of `again` gives a value before.
-    pub async fn race<T, E, F>(&self, first: impl Future<Output = Result<T, E>>, again: impl Fn() -> F) -> Result<T, E>
+    pub(crate) async fn race<T, E, F>(
+        &self,
+        first: impl Future<Output = Result<T, E>>,
+        again: impl Fn() -> F,
+    ) -> Result<T, E>
     where
         F: Future<Output = Option<T>>,
     {
@@ -53,12 +57,12 @@ impl Hedge {
 }
 
 impl<E: 'static> Parts<E> {
-    pub fn new(chunks: BoxStream<'static, Result<Bytes, E>>) -> Parts<E> {
+    pub(crate) fn new(chunks: BoxStream<'static, Result<Bytes, E>>) -> Parts<E> {
         Parts(chunks.fuse().boxed())
     }
 
     /// `None` at the end. Cancelling it loses bytes.
-    pub async fn read(&mut self) -> Result<Option<Bytes>, E> {
+    pub(crate) async fn read(&mut self) -> Result<Option<Bytes>, E> {
         let mut part = Vec::new();
         while part.len() < PROGRESS_BYTES_MIN {
             let Some(chunk) = self.0.next().await.transpose()? else { break };

@@ -38,7 +38,7 @@ pub(crate) enum Service {
 
 impl Location {
     /// Errors quote no part of the URL, because a refused one may hold a secret.
-    pub fn parse(text: &str) -> Result<Location, BucketError> {
+    pub(crate) fn parse(text: &str) -> Result<Location, BucketError> {
         parse(text).map_err(|why| BucketError::Unusable(format!("the bucket's URL is not valid: {why}")))
     }
 }

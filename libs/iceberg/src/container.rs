@@ -8,7 +8,7 @@ use serde_json::Value;
 use thalweg_schema::{Format, Schema};
 use uuid::Uuid;
 
-pub struct Writer {
+pub(crate) struct Writer {
     schema: Schema,
     file: Vec<u8>,
     marker: [u8; MARKER_BYTES],
@@ -17,7 +17,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    pub fn new(schema: &Value, header: &[(&str, String)]) -> Result<Writer, String> {
+    pub(crate) fn new(schema: &Value, header: &[(&str, String)]) -> Result<Writer, String> {
         let (text, marker) = (schema.to_string(), Uuid::new_v4().into_bytes());
         let schema = Schema::parse(Format::Avro, &text, &[]).map_err(|error| error.to_string())?;
         let of_avro = [("avro.schema", text), ("avro.codec", "deflate".to_owned())];
@@ -33,7 +33,7 @@ impl Writer {
     }
 
     /// `record` is in the JSON of [`Schema::encode`].
-    pub fn push(&mut self, record: &Value) -> Result<(), String> {
+    pub(crate) fn push(&mut self, record: &Value) -> Result<(), String> {
         self.block.extend(self.schema.encode(&record.to_string(), None).map_err(|error| error.to_string())?);
         self.record_count += 1;
         if self.block.len() >= BLOCK_BYTES {
@@ -42,7 +42,7 @@ impl Writer {
         Ok(())
     }
 
-    pub fn finish(mut self) -> Vec<u8> {
+    pub(crate) fn finish(mut self) -> Vec<u8> {
         if self.record_count > 0 {
             self.end_block();
         }
@@ -60,7 +60,7 @@ impl Writer {
 }
 
 /// All records, from the JSON of [`Schema::to_json`].
-pub fn read<T: DeserializeOwned>(file: &[u8]) -> Result<Vec<T>, String> {
+pub(crate) fn read<T: DeserializeOwned>(file: &[u8]) -> Result<Vec<T>, String> {
     let mut records = Vec::new();
     read_each(file, |record| {
         records.push(record);
@@ -70,7 +70,7 @@ pub fn read<T: DeserializeOwned>(file: &[u8]) -> Result<Vec<T>, String> {
 }
 
 /// As [`read`], with one block in memory at a time.
-pub fn read_each<T: DeserializeOwned>(
+pub(crate) fn read_each<T: DeserializeOwned>(
     file: &[u8],
     mut take: impl FnMut(T) -> Result<(), String>,
 ) -> Result<(), String> {
@@ -185,7 +185,7 @@ const MAGIC: &[u8] = b"Obj\x01";
 const MARKER_BYTES: usize = 16;
 const BLOCK_BYTES: usize = 64 << 10;
 /// Enough for a list of 200,000 manifests.
-pub const UNPACKED_BYTES_MAX: usize = 32 << 20;
+pub(crate) const UNPACKED_BYTES_MAX: usize = 32 << 20;
 /// Three bytes of Snappy copy at most 64.
 const SNAPPY_RATIO_MAX: usize = 22;
 const TOO_SHORT: &str = "it ends too early";

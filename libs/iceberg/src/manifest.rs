@@ -90,7 +90,7 @@ impl Manifest {
 }
 
 impl ManifestWriter {
-    pub fn new(table: &Metadata, schema: &Value, snapshot_id: i64) -> Result<ManifestWriter, String> {
+    pub(crate) fn new(table: &Metadata, schema: &Value, snapshot_id: i64) -> Result<ManifestWriter, String> {
         let header = [
             ("schema", schema.to_string()),
             ("schema-id", schema["schema-id"].to_string()),
@@ -112,7 +112,7 @@ impl ManifestWriter {
         Ok(ManifestWriter { writer, listed, is_partitioned: day_id.is_some(), days: Vec::new() })
     }
 
-    pub fn add(&mut self, file: &DataFile) -> Result<(), String> {
+    pub(crate) fn add(&mut self, file: &DataFile) -> Result<(), String> {
         let by_column = |value: &dyn Fn(&ColumnSummary) -> Option<Value>| -> Value {
             let values = file.columns.iter().filter_map(|column| Some((column.id, value(column)?)));
             values.map(|(id, value)| json!({ "key": id, "value": value })).collect()
@@ -141,7 +141,7 @@ impl ManifestWriter {
 
     /// Copies the entries of a manifest that this type wrote. They keep their sequence numbers, so that later
     /// deletes still apply to them.
-    pub fn merge(&mut self, manifest: &Manifest, file: &[u8]) -> Result<(), String> {
+    pub(crate) fn merge(&mut self, manifest: &Manifest, file: &[u8]) -> Result<(), String> {
         let mut entry_count = 0;
         container::read_each(file, |mut entry: Entry| {
             entry_count += 1;
@@ -168,7 +168,7 @@ impl ManifestWriter {
         Ok(())
     }
 
-    pub fn finish(self, manifest_path: String) -> (Manifest, Vec<u8>) {
+    pub(crate) fn finish(self, manifest_path: String) -> (Manifest, Vec<u8>) {
         let bound = |day: &i32| BASE64_STANDARD.encode(day.to_le_bytes());
         let summary = self.is_partitioned.then(|| PartitionSummary {
             contains_null: self.days.contains(&None),

@@ -52,7 +52,7 @@ pub(crate) struct Response {
 
 impl Transport {
     /// `api` ends in `/v1`. The properties are the user's, so that a catalog cannot send the login elsewhere.
-    pub fn new(api: &Url, login: Option<Login>, properties: &Properties) -> Result<Transport, String> {
+    pub(crate) fn new(api: &Url, login: Option<Login>, properties: &Properties) -> Result<Transport, String> {
         let mut headers = HeaderMap::new();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         headers.insert(DELEGATION, HeaderValue::from_static("vended-credentials"));
@@ -70,13 +70,17 @@ impl Transport {
     }
 
     /// A GET, or a POST of `body`.
-    pub async fn send(&self, url: Url, body: Option<&Value>) -> Result<Response, Error> {
+    pub(crate) async fn send(&self, url: Url, body: Option<&Value>) -> Result<Response, Error> {
         self.send_with(&self.headers, url, body).await
     }
 
     /// For a request whose response can hold credentials. A catalog may ignore the wish for them, but Polaris and others
     /// refuse the request if they cannot vend any. It is then repeated without, and that refusal is returned too.
-    pub async fn send_for_table(&self, url: Url, body: Option<&Value>) -> Result<(Response, Option<Error>), Error> {
+    pub(crate) async fn send_for_table(
+        &self,
+        url: Url,
+        body: Option<&Value>,
+    ) -> Result<(Response, Option<Error>), Error> {
         let (first, mut headers) = (self.send(url.clone(), body).await?, self.headers.clone());
         let is_refusal = |response: &Response| matches!(response.status.as_u16(), 400 | 403);
         if !is_refusal(&first) || headers.remove(DELEGATION).is_none() {
@@ -203,12 +207,12 @@ impl Authorization {
 
 impl Response {
     /// The body of a success. `what` is as for [`Response::refusal`].
-    pub fn accepted(self, what: &str) -> Result<Value, Error> {
+    pub(crate) fn accepted(self, what: &str) -> Result<Value, Error> {
         if self.status.is_success() { Ok(self.body) } else { Err(self.refusal(what)) }
     }
 
     /// `what` continues "the catalog refused to".
-    pub fn refusal(&self, what: &str) -> Error {
+    pub(crate) fn refusal(&self, what: &str) -> Error {
         let message = format!("the catalog refused to {what} ({}){}", self.status, self.reason_suffix);
         match self.status.as_u16() {
             401 | 403 => Error::Unusable(format!("{message}; {CHECK_LOGIN}")),

@@ -35,7 +35,7 @@ pub(crate) struct Certificate {
 
 impl Certificate {
     /// `None` if it is malformed.
-    pub fn parse(der: CertificateDer<'static>) -> Option<Certificate> {
+    pub(crate) fn parse(der: CertificateDer<'static>) -> Option<Certificate> {
         CertificateParts::of(&der)?;
         let (_, parsed) = x509_parser::parse_x509_certificate(&der).ok()?;
         let time = |time: ASN1Time| UNIX_EPOCH + Duration::from_secs(time.timestamp().max(0).unsigned_abs());
@@ -71,18 +71,18 @@ impl Certificate {
     }
 
     /// Leaves out the malformed ones.
-    pub fn parse_all(ders: &[CertificateDer<'_>]) -> Vec<Certificate> {
+    pub(crate) fn parse_all(ders: &[CertificateDer<'_>]) -> Vec<Certificate> {
         ders.iter().filter_map(|der| Certificate::parse(der.clone().into_owned())).collect()
     }
 
     /// Those that the system trusts. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace them.
-    pub fn of_system() -> Vec<Certificate> {
+    pub(crate) fn of_system() -> Vec<Certificate> {
         Certificate::parse_all(&rustls_native_certs::load_native_certs().certs)
     }
 
     /// This certificate and all its issuers in `pool`, each after a certificate that it issued. Of a CA that was renewed with the
     /// same key, the chain has only the best certificate.
-    pub fn chain(&self, pool: &[Certificate], now: SystemTime) -> Vec<Certificate> {
+    pub(crate) fn chain(&self, pool: &[Certificate], now: SystemTime) -> Vec<Certificate> {
         let (mut chain, mut pending) = (Vec::<Certificate>::new(), vec![self]);
         while let Some(next) = pending.pop().filter(|_| chain.len() < CHAIN_LENGTH_MAX) {
             if chain.iter().any(|known| known.is_renewal_of(next)) {
@@ -102,11 +102,11 @@ impl Certificate {
     }
 
     /// The greater of two certificates for one key is the one to use.
-    pub fn rank(&self, now: SystemTime) -> (bool, SystemTime) {
+    pub(crate) fn rank(&self, now: SystemTime) -> (bool, SystemTime) {
         ((self.not_before..=self.not_after).contains(&now), self.not_after)
     }
 
-    pub fn names_as_issuer(&self, ca: &Certificate) -> bool {
+    pub(crate) fn names_as_issuer(&self, ca: &Certificate) -> bool {
         self.issuer == ca.subject && self.issuer_key_id.as_ref().zip(ca.key_id.as_ref()).is_none_or(|(a, b)| a == b)
     }
 
@@ -115,20 +115,20 @@ impl Certificate {
     /// Source: RFC 5280 section 4.2.1.9, and OpenJDK's `PKIXValidator`. Java lets every trusted certificate of version 1 issue.
     /// Here only a root may, because `openssl x509 -req` gives ordinary clients that version. Java also wants `keyCertSign`,
     /// which the CA of a running cluster may lack.
-    pub fn may_issue(&self) -> bool {
+    pub(crate) fn may_issue(&self) -> bool {
         if self.is_version_1 { self.is_root() && is_self_signed(&self.der) } else { self.is_ca }
     }
 
     /// Whether it vouches for other certificates when only the peer presents it (RFC 5280 section 6.1.4).
-    pub fn may_be_intermediate(&self) -> bool {
+    pub(crate) fn may_be_intermediate(&self) -> bool {
         !self.is_version_1 && self.is_ca && self.may_sign_certificates
     }
 
-    pub fn is_root(&self) -> bool {
+    pub(crate) fn is_root(&self) -> bool {
         self.names_as_issuer(self)
     }
 
-    pub fn has_same_holder(&self, other: &Certificate) -> bool {
+    pub(crate) fn has_same_holder(&self, other: &Certificate) -> bool {
         self.subject == other.subject && self.public_key == other.public_key
     }
 

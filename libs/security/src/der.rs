@@ -45,7 +45,7 @@ pub(crate) struct CertificateParts<'a> {
 
 impl<'a> CertificateParts<'a> {
     /// `None` if the structure is malformed or anything follows it.
-    pub fn of(mut der: &'a [u8]) -> Option<CertificateParts<'a>> {
+    pub(crate) fn of(mut der: &'a [u8]) -> Option<CertificateParts<'a>> {
         let whole = take_tagged(&mut der, SEQUENCE).filter(|_| der.is_empty())?;
         let mut signature = whole;
         let mut rest = take_tagged(&mut signature, SEQUENCE)?;

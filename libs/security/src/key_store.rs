@@ -33,7 +33,7 @@ pub(crate) enum KeyError {
 
 impl KeyEntry {
     /// Takes the first key that has a valid certificate, and a CA's key only if there is no other.
-    pub fn find(
+    pub(crate) fn find(
         certificates: &[Certificate],
         keys: &[PrivateKeyDer<'static>],
         now: SystemTime,
@@ -64,12 +64,12 @@ impl KeyEntry {
         }
     }
 
-    pub fn certified_key(&self) -> CertifiedKey {
+    pub(crate) fn certified_key(&self) -> CertifiedKey {
         CertifiedKey::new(chain::ders(&self.chain), Arc::clone(&self.signer))
     }
 
     /// The key in the only format that rcgen reads.
-    pub fn pkcs8(&self) -> Option<PrivatePkcs8KeyDer<'static>> {
+    pub(crate) fn pkcs8(&self) -> Option<PrivatePkcs8KeyDer<'static>> {
         if let PrivateKeyDer::Pkcs8(key) = &self.key {
             return Some(key.clone_key());
         }

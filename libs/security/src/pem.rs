@@ -24,7 +24,7 @@ impl Contents {
     ///
     /// # Errors
     /// Names the line of a damaged section, and never quotes it.
-    pub fn parse(bytes: &[u8]) -> Result<Contents, String> {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Contents, String> {
         // A byte that is not Unicode may stand only in ignored text. In a section, its replacement is no base64.
         let text = encoding_rs::UTF_8.decode(bytes).0.replace("\r\n", "\n").replace('\r', "\n");
         let significant = Vec::from_iter(bytes.iter().copied().filter(|byte| *byte != 0));

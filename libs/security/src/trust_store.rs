@@ -65,12 +65,12 @@ struct OverOriginal<'a> {
 
 impl TrustStore {
     /// `None` if a certificate is malformed.
-    pub fn new(certificates: &[Certificate], rules: Rules) -> Option<TrustStore> {
+    pub(crate) fn new(certificates: &[Certificate], rules: Rules) -> Option<TrustStore> {
         Some(TrustStore::of_usable(certificates, rules)).filter(|store| store.trusted.len() == certificates.len())
     }
 
     /// Leaves out the malformed ones.
-    pub fn of_usable(certificates: &[Certificate], rules: Rules) -> TrustStore {
+    pub(crate) fn of_usable(certificates: &[Certificate], rules: Rules) -> TrustStore {
         let mut store = TrustStore { trusted: Vec::new(), anchors: Vec::new(), subjects: Vec::new(), rules };
         for certificate in certificates {
             let Ok(anchor) = webpki::anchor_from_trusted_cert(&certificate.der) else { continue };
@@ -83,15 +83,15 @@ impl TrustStore {
         store
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.trusted.is_empty()
     }
 
-    pub fn listed(&self, der: &[u8]) -> Option<&Certificate> {
+    pub(crate) fn listed(&self, der: &[u8]) -> Option<&Certificate> {
         self.trusted.iter().find(|one| one.der.as_ref() == der)
     }
 
-    pub fn verify(
+    pub(crate) fn verify(
         &self,
         leaf: &CertificateDer<'_>,
         rest: &[CertificateDer<'_>],
@@ -182,7 +182,7 @@ impl TrustStore {
 }
 
 impl<'a> Normalized<'a> {
-    pub fn of(certificate: &'a [u8]) -> Result<Normalized<'a>, CertificateError> {
+    pub(crate) fn of(certificate: &'a [u8]) -> Result<Normalized<'a>, CertificateError> {
         Normalized::for_host(certificate, None)
     }
 

@@ -14,7 +14,7 @@ use thalweg_wire::messages::{MessageSpec, specs};
 use thalweg_wire::records::{BuildError, RecordBatchBuilder};
 
 #[path = "../tests/wire/support.rs"]
-mod support;
+pub mod support;
 
 fn main() -> io::Result<()> {
     match std::env::args().nth(1).as_deref() {

@@ -7,7 +7,7 @@ use crate::stats::number;
 
 /// What a figure should reach.
 #[derive(Debug, PartialEq)]
-pub struct Aim {
+pub(crate) struct Aim {
     pub statement: &'static str,
     bound: Bound,
 }
@@ -22,42 +22,42 @@ enum Bound {
 }
 
 impl Aim {
-    pub const STOCK_RATE: Aim = Aim { statement: "top rate: at least Kafka's", bound: Bound::TimesAtLeast(1.0) };
-    pub const STOCK_RATE_GOAL: Aim =
+    pub(crate) const STOCK_RATE: Aim = Aim { statement: "top rate: at least Kafka's", bound: Bound::TimesAtLeast(1.0) };
+    pub(crate) const STOCK_RATE_GOAL: Aim =
         Aim { statement: "goal: top rate at least 1.2x Kafka's", bound: Bound::TimesAtLeast(1.2) };
-    pub const STOCK_SCALING: Aim = Aim {
+    pub(crate) const STOCK_SCALING: Aim = Aim {
         statement: "top rate with 1,000 partitions: at least 0.7x that with 12",
         bound: Bound::TimesAtLeast(0.7),
     };
-    pub const STOCK_LATENCY: Aim =
+    pub(crate) const STOCK_LATENCY: Aim =
         Aim { statement: "p99 and p99.9 at 10,000 records/s: at most Kafka's", bound: Bound::TimesAtMost(1.0) };
-    pub const STOCK_CPU: Aim =
+    pub(crate) const STOCK_CPU: Aim =
         Aim { statement: "broker CPU at 10,000 records/s: at most 0.4x Kafka's", bound: Bound::TimesAtMost(0.4) };
-    pub const STOCK_CPU_GOAL: Aim =
+    pub(crate) const STOCK_CPU_GOAL: Aim =
         Aim { statement: "goal: broker CPU at 10,000 records/s at most 0.3x Kafka's", bound: Bound::TimesAtMost(0.3) };
-    pub const STOCK_LATENCY_SCALING: Aim =
+    pub(crate) const STOCK_LATENCY_SCALING: Aim =
         Aim { statement: "p99 with 1,000 partitions: at most 3x that with 12", bound: Bound::TimesAtMost(3.0) };
-    pub const PIPELINES_CPU: Aim =
+    pub(crate) const PIPELINES_CPU: Aim =
         Aim { statement: "log pipelines: broker CPU at most 0.5x Kafka's", bound: Bound::TimesAtMost(0.5) };
-    pub const PARTITION_MEMORY: Aim =
+    pub(crate) const PARTITION_MEMORY: Aim =
         Aim { statement: "memory of a partition: at most 8 KiB", bound: Bound::AtMost(8.0, "KiB") };
-    pub const CONNECTION_MEMORY: Aim =
+    pub(crate) const CONNECTION_MEMORY: Aim =
         Aim { statement: "memory of an idle connection: at most 16 KiB", bound: Bound::AtMost(16.0, "KiB") };
-    pub const IDLE_COORDINATOR: Aim =
+    pub(crate) const IDLE_COORDINATOR: Aim =
         Aim { statement: "an idle coordinator: at most 2 % of a core", bound: Bound::AtMost(2.0, "%") };
-    pub const NEW_TOPIC_CPU: Aim =
+    pub(crate) const NEW_TOPIC_CPU: Aim =
         Aim { statement: "one new topic: at most 10 ms of CPU on each node", bound: Bound::AtMost(10.0, "ms") };
-    pub const NO_ELECTION: Aim = Aim {
+    pub(crate) const NO_ELECTION: Aim = Aim {
         statement: "brokers that start or are scraped together cause no election",
         bound: Bound::AtMost(0.0, "elections"),
     };
-    pub const TRANSACTIONS: Aim =
+    pub(crate) const TRANSACTIONS: Aim =
         Aim { statement: "transactions a second: at least 2x Kafka's", bound: Bound::TimesAtLeast(2.0) };
-    pub const QUEUE_KAFKA: Aim =
+    pub(crate) const QUEUE_KAFKA: Aim =
         Aim { statement: "acknowledged jobs a second: at least 2x Kafka's", bound: Bound::TimesAtLeast(2.0) };
-    pub const QUEUE_RABBITMQ: Aim =
+    pub(crate) const QUEUE_RABBITMQ: Aim =
         Aim { statement: "acknowledged jobs a second: at least 5x RabbitMQ's", bound: Bound::TimesAtLeast(5.0) };
-    pub const COMMIT_LATENCY: Aim =
+    pub(crate) const COMMIT_LATENCY: Aim =
         Aim { statement: "p99 of a transaction's commit: at most Kafka's", bound: Bound::TimesAtMost(1.0) };
 
     fn reached(&self, value: f64) -> bool {
@@ -67,7 +67,7 @@ impl Aim {
         }
     }
 
-    pub fn show(&self, value: f64) -> String {
+    pub(crate) fn show(&self, value: f64) -> String {
         match self.bound {
             Bound::TimesAtLeast(_) | Bound::TimesAtMost(_) => times(value),
             Bound::AtMost(_, unit) => format!("{} {unit}", number(value)),
@@ -86,19 +86,19 @@ impl Aim {
 
 /// Figures that were compared with an aim.
 #[derive(Debug, Default)]
-pub struct Judged(Vec<(&'static Aim, String, f64)>);
+pub(crate) struct Judged(Vec<(&'static Aim, String, f64)>);
 
 impl Judged {
-    pub fn add(&mut self, aim: &'static Aim, what: &str, value: f64) {
+    pub(crate) fn add(&mut self, aim: &'static Aim, what: &str, value: f64) {
         self.0.push((aim, what.to_owned(), value));
     }
 
-    pub fn append(&mut self, mut other: Judged) {
+    pub(crate) fn append(&mut self, mut other: Judged) {
         self.0.append(&mut other.0);
     }
 
     /// One row of Markdown for each aim: the worst figure, and what else missed it.
-    pub fn rows(&self) -> String {
+    pub(crate) fn rows(&self) -> String {
         let mut text = String::new();
         let mut seen: Vec<&Aim> = Vec::new();
         for (aim, _, _) in &self.0 {

@@ -3,7 +3,7 @@
 use crate::stats::number;
 
 /// Each panel has its own linear scale, which begins at zero.
-pub fn bars<const N: usize>(titles: [&str; N], rows: &[(String, [f64; N])]) -> String {
+pub(crate) fn bars<const N: usize>(titles: [&str; N], rows: &[(String, [f64; N])]) -> String {
     let (width, height) = (LABEL_WIDTH + N * PANEL_WIDTH, (rows.len() + 2) * ROW_HEIGHT);
     let text = |x: usize, row: usize, text: &str| {
         let text = text.replace('&', "&amp;").replace('<', "&lt;");

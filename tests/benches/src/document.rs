@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use crate::report::Report;
 
 /// Replaces each section of `report` in `page`, and writes its pictures.
-pub fn rewrite(page: &Path, report: &Report) -> Result<()> {
+pub(crate) fn rewrite(page: &Path, report: &Report) -> Result<()> {
     for section in &report.sections {
         let text = fs::read_to_string(page).with_context(|| format!("cannot read {}", page.display()))?;
         let text = replaced(&text, section.id, section.text.trim_end()).with_context(|| {

@@ -14,7 +14,7 @@ use crate::report::{Report, Table};
 use crate::stats::{number, quantile};
 
 /// Adds the section about the machine and the versions.
-pub fn describe(
+pub(crate) fn describe(
     report: &mut Report,
     binary: Option<&Path>,
     build: Option<&str>,
@@ -41,13 +41,13 @@ pub fn describe(
 }
 
 /// The sentence that ends a section which was measured apart from the others.
-pub fn origin(binary: &Path, build: &str) -> Result<String> {
+pub(crate) fn origin(binary: &Path, build: &str) -> Result<String> {
     let version = first_line(&binary.to_string_lossy(), &["--version"]);
     Ok(format!("Measured with {version} on {}. Build: {build}.", processors()?))
 }
 
 /// The name of the folder, such as `release`, if `binary` is where Cargo built it.
-pub fn cargo_profile(binary: &Path) -> Option<String> {
+pub(crate) fn cargo_profile(binary: &Path) -> Option<String> {
     let binary = binary.canonicalize().ok()?;
     let folder = binary.parent().filter(|folder| folder.join(".cargo-lock").exists())?;
     Some(folder.file_name()?.to_string_lossy().into_owned())
@@ -58,7 +58,7 @@ fn processors() -> Result<String> {
 }
 
 /// The median time of a small append and its sync.
-pub fn sync_ms(dir: &Path) -> Result<f64> {
+pub(crate) fn sync_ms(dir: &Path) -> Result<f64> {
     let path = dir.join("bare-fdatasync");
     let mut file = File::create(&path)?;
     let block = [0x5a; 4096];
@@ -74,7 +74,7 @@ pub fn sync_ms(dir: &Path) -> Result<f64> {
 }
 
 /// Writes and syncs a file of random bytes.
-pub fn write_synced(path: &Path, bytes: u64) -> Result<()> {
+pub(crate) fn write_synced(path: &Path, bytes: u64) -> Result<()> {
     let mut file = File::create(path)?;
     let mut chunk = vec![0; 1 << 20];
     rand::rng().fill(chunk.as_mut_slice());
@@ -89,21 +89,21 @@ pub fn write_synced(path: &Path, bytes: u64) -> Result<()> {
 
 /// Writes to `bytes` of memory and frees them. A virtual machine may return free memory to its host, and the first write to
 /// such a page costs several times the CPU. Linux reuses the pages that were freed last.
-pub fn touch_memory(bytes: usize) {
+pub(crate) fn touch_memory(bytes: usize) {
     std::hint::black_box(vec![1_u8; bytes]);
 }
 
 /// Of all disks since the machine's start: what the kernel asked of them as a cache flush.
 ///
 /// Kernel: Documentation/admin-guide/iostats.rst, field 16.
-pub fn disk_flushes() -> u64 {
+pub(crate) fn disk_flushes() -> u64 {
     let of_disk = |line: &str| line.split_ascii_whitespace().nth(18)?.parse::<u64>().ok();
     read("diskstats").lines().filter_map(of_disk).sum()
 }
 
 /// Waits until earlier writes are on disk and the disks are idle, for some seconds at most. Otherwise the next
 /// measurement would pay for them.
-pub fn settle_disks() {
+pub(crate) fn settle_disks() {
     rustix::fs::sync();
     let began = Instant::now();
     let mut done = disk_operations();
@@ -127,7 +127,7 @@ fn disk_operations() -> u64 {
 }
 
 /// As many open files as we may have; children inherit it. Root may have as many as the kernel has for one process.
-pub fn raise_file_limit() -> Result<()> {
+pub(crate) fn raise_file_limit() -> Result<()> {
     let most = read("sys/fs/nr_open").trim().parse().ok();
     if rustix::process::setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most }).is_ok() {
         return Ok(());
@@ -138,7 +138,7 @@ pub fn raise_file_limit() -> Result<()> {
 }
 
 /// Waits for a few seconds in which the processors neither work nor wait for a disk.
-pub fn await_idle() -> Result<()> {
+pub(crate) fn await_idle() -> Result<()> {
     let mut cores = 0.0;
     for _ in 0..IDLE_TRIES {
         let before = busy_seconds(&read("stat"));
@@ -158,7 +158,7 @@ fn busy_seconds(stat: &str) -> f64 {
 }
 
 /// Whether files under `dir` never reach a disk, so that syncing them would measure nothing.
-pub fn is_memory_only(dir: &Path) -> Result<bool> {
+pub(crate) fn is_memory_only(dir: &Path) -> Result<bool> {
     Ok(rustix::fs::statfs(dir)?.f_type == TMPFS_MAGIC)
 }
 

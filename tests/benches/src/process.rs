@@ -8,13 +8,13 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// One process on this machine, ours or not.
 #[derive(Clone, Copy, Debug)]
-pub struct Process {
+pub(crate) struct Process {
     pub pid: u32,
 }
 
 impl Process {
     /// User and system time of all its threads, living and ended; resolution is one clock tick (10 ms).
-    pub fn cpu(self) -> Result<Cpu> {
+    pub(crate) fn cpu(self) -> Result<Cpu> {
         let text = self.read("stat")?;
         // The command name, in parentheses, may itself hold spaces and parentheses.
         let after_name = text.rsplit_once(')').map(|(_, rest)| rest).context("no command name in /proc/PID/stat")?;
@@ -26,7 +26,7 @@ impl Process {
         Ok(Cpu { user: field(11)?, system: field(12)? })
     }
 
-    pub fn memory(self) -> Result<Memory> {
+    pub(crate) fn memory(self) -> Result<Memory> {
         let text = self.read("status")?;
         let bytes = |key: &str| -> Result<u64> {
             let line = text.lines().find_map(|line| line.strip_prefix(key)).with_context(|| format!("no {key}"))?;
@@ -36,7 +36,7 @@ impl Process {
         Ok(Memory { resident: bytes("VmRSS")?, anonymous: bytes("RssAnon")?, peak: bytes("VmHWM")? })
     }
 
-    pub fn read(self, file: &str) -> Result<String> {
+    pub(crate) fn read(self, file: &str) -> Result<String> {
         let path = format!("/proc/{}/{file}", self.pid);
         fs::read_to_string(&path).with_context(|| format!("cannot read {path}: has the process ended?"))
     }
@@ -44,11 +44,11 @@ impl Process {
 
 /// The processes of one system.
 #[derive(Clone, Debug)]
-pub struct Processes(pub Vec<Process>);
+pub(crate) struct Processes(pub Vec<Process>);
 
 impl Processes {
     /// Of all of them.
-    pub fn cpu(&self) -> Result<Cpu> {
+    pub(crate) fn cpu(&self) -> Result<Cpu> {
         self.0.iter().try_fold(Cpu::default(), |sum, process| {
             let cpu = process.cpu()?;
             Ok(Cpu { user: sum.user + cpu.user, system: sum.system + cpu.system })
@@ -56,7 +56,7 @@ impl Processes {
     }
 
     /// Of all of them.
-    pub fn memory(&self) -> Result<Memory> {
+    pub(crate) fn memory(&self) -> Result<Memory> {
         self.0.iter().try_fold(Memory::default(), |sum, process| {
             let memory = process.memory()?;
             Ok(Memory {
@@ -70,27 +70,27 @@ impl Processes {
 
 /// CPU time used since a process began.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Cpu {
+pub(crate) struct Cpu {
     pub user: Duration,
     pub system: Duration,
 }
 
 impl Cpu {
-    pub fn since(self, earlier: Cpu) -> Duration {
+    pub(crate) fn since(self, earlier: Cpu) -> Duration {
         self.user.saturating_sub(earlier.user) + self.system.saturating_sub(earlier.system)
     }
 }
 
 /// In bytes. `anonymous` leaves out the pages of the program file.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Memory {
+pub(crate) struct Memory {
     pub resident: u64,
     pub anonymous: u64,
     pub peak: u64,
 }
 
 /// CPU time of the calling thread.
-pub fn thread_cpu() -> Duration {
+pub(crate) fn thread_cpu() -> Duration {
     cpu_clock(ClockId::ThreadCPUTime)
 }
 

@@ -6,7 +6,7 @@ use crate::aims::{Aim, Judged};
 
 /// What one experiment measured.
 #[derive(Debug, Default)]
-pub struct Report {
+pub(crate) struct Report {
     pub sections: Vec<Section>,
     /// For the terminal only.
     pub judged: Judged,
@@ -16,7 +16,7 @@ pub struct Report {
 
 /// Markdown below one title.
 #[derive(Debug)]
-pub struct Section {
+pub(crate) struct Section {
     /// The name in the document's marks.
     pub id: &'static str,
     pub text: String,
@@ -25,32 +25,32 @@ pub struct Section {
 }
 
 impl Report {
-    pub fn section(&mut self, id: &'static str, title: &str) {
+    pub(crate) fn section(&mut self, id: &'static str, title: &str) {
         self.sections.push(Section { id, text: String::new(), pictures: Vec::new() });
         self.paragraph(&format!("## {title}"));
     }
 
-    pub fn paragraph(&mut self, text: &str) {
+    pub(crate) fn paragraph(&mut self, text: &str) {
         self.line(&format!("{text}\n"));
     }
 
-    pub fn table(&mut self, table: &Table) {
+    pub(crate) fn table(&mut self, table: &Table) {
         self.line(&table.to_string());
     }
 
-    pub fn picture(&mut self, description: &str, path: &'static str, svg: String) {
+    pub(crate) fn picture(&mut self, description: &str, path: &'static str, svg: String) {
         self.paragraph(&format!("![{description}]({path})"));
         if let Some(section) = self.sections.last_mut() {
             section.pictures.push((path, svg));
         }
     }
 
-    pub fn judge(&mut self, aim: &'static Aim, what: &str, value: f64) {
+    pub(crate) fn judge(&mut self, aim: &'static Aim, what: &str, value: f64) {
         self.judged.add(aim, what, value);
     }
 
     /// The figures of a row, or none after its error is noted.
-    pub fn keep_going<T>(&mut self, row: &str, figures: anyhow::Result<T>) -> Option<T> {
+    pub(crate) fn keep_going<T>(&mut self, row: &str, figures: anyhow::Result<T>) -> Option<T> {
         figures
             .inspect_err(|error| {
                 progress(&format!("the row {row} failed: {error:?}"));
@@ -68,32 +68,32 @@ impl Report {
     }
 }
 
-pub fn print(line: &str) {
+pub(crate) fn print(line: &str) {
     // A reader that closed the pipe early still gets the document.
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 
 /// Says on standard error what is being measured.
-pub fn progress(text: &str) {
+pub(crate) fn progress(text: &str) {
     let _ = writeln!(std::io::stderr(), "# {text}");
 }
 
-pub fn times(ratio: f64) -> String {
+pub(crate) fn times(ratio: f64) -> String {
     if ratio.is_finite() { format!("{}x", crate::stats::number(ratio)) } else { "-".to_owned() }
 }
 
 /// A Markdown table whose columns line up as plain text too.
 #[derive(Debug)]
-pub struct Table {
+pub(crate) struct Table {
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
-    pub fn new(header: &[&str]) -> Table {
+    pub(crate) fn new(header: &[&str]) -> Table {
         Table { rows: vec![header.iter().map(|cell| (*cell).to_owned()).collect()] }
     }
 
-    pub fn row(&mut self, cells: Vec<String>) {
+    pub(crate) fn row(&mut self, cells: Vec<String>) {
         debug_assert_eq!(cells.len(), self.rows[0].len(), "a row has as many cells as the header");
         self.rows.push(cells);
     }

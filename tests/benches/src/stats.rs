@@ -2,7 +2,7 @@
 
 /// The same figure from several runs.
 #[derive(Clone, Debug, Default)]
-pub struct Series(Vec<f64>);
+pub(crate) struct Series(Vec<f64>);
 
 impl FromIterator<f64> for Series {
     fn from_iter<I: IntoIterator<Item = f64>>(values: I) -> Series {
@@ -13,13 +13,13 @@ impl FromIterator<f64> for Series {
 }
 
 impl Series {
-    pub fn push(&mut self, value: f64) {
+    pub(crate) fn push(&mut self, value: f64) {
         self.0.push(value);
         self.0.sort_by(f64::total_cmp);
     }
 
     /// `NaN` when there was no run.
-    pub fn median(&self) -> f64 {
+    pub(crate) fn median(&self) -> f64 {
         let values = &self.0;
         match values.len() {
             0 => f64::NAN,
@@ -28,16 +28,16 @@ impl Series {
         }
     }
 
-    pub fn min(&self) -> f64 {
+    pub(crate) fn min(&self) -> f64 {
         self.0.first().copied().unwrap_or(f64::NAN)
     }
 
-    pub fn max(&self) -> f64 {
+    pub(crate) fn max(&self) -> f64 {
         self.0.last().copied().unwrap_or(f64::NAN)
     }
 
     /// The median, and least and greatest in parentheses when there were several runs.
-    pub fn show(&self) -> String {
+    pub(crate) fn show(&self) -> String {
         match self.0.len() {
             0 => "-".to_owned(),
             1 => number(self.median()),
@@ -47,14 +47,14 @@ impl Series {
 }
 
 /// The value below which `per_mille` of the sorted `values` lie.
-pub fn quantile(values: &mut [f64], per_mille: usize) -> f64 {
+pub(crate) fn quantile(values: &mut [f64], per_mille: usize) -> f64 {
     values.sort_by(f64::total_cmp);
     let last = values.len().saturating_sub(1);
     values.get((values.len() * per_mille / 1000).min(last)).copied().unwrap_or(f64::NAN)
 }
 
 /// Three significant digits, no more than a noisy machine can support.
-pub fn number(value: f64) -> String {
+pub(crate) fn number(value: f64) -> String {
     match value.abs() {
         _ if !value.is_finite() => "-".to_owned(),
         size if size >= 100.0 => format!("{value:.0}"),
@@ -64,7 +64,7 @@ pub fn number(value: f64) -> String {
     }
 }
 
-pub fn mb_per_s(bytes: u64, seconds: f64) -> f64 {
+pub(crate) fn mb_per_s(bytes: u64, seconds: f64) -> f64 {
     bytes as f64 / 1e6 / seconds
 }
 

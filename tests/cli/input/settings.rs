@@ -9,13 +9,13 @@ use thalweg_tests::{Cli, Node};
 use crate::input::bash;
 
 /// A node that a shell line has started. It is killed when dropped.
-pub struct Started {
+pub(super) struct Started {
     child: Child,
     log: PathBuf,
 }
 
 impl Started {
-    pub fn new(cli: &Cli, line: &str) -> Started {
+    pub(super) fn new(cli: &Cli, line: &str) -> Started {
         let log = cli.home().join("node.log");
         let mut command = bash(cli, &format!("{line} --http 127.0.0.1:0"));
         let child = command.stdout(Stdio::piped()).stderr(File::create(&log).unwrap()).spawn().unwrap();
@@ -25,7 +25,7 @@ impl Started {
         node
     }
 
-    pub fn log(&self) -> String {
+    pub(super) fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap()
     }
 

@@ -2,7 +2,7 @@
 #![allow(clippy::print_stderr)]
 
 #[path = "../rust/src/lib.rs"]
-mod runner;
+pub mod runner;
 
 use std::collections::BTreeMap;
 use std::env;

@@ -9,16 +9,16 @@ use thalweg_tests::{Batch, Cli, Cluster, Node, S3, until, until_value};
 
 use super::following::until_shown;
 
-pub fn reverse_line(at: &Cli, name: &str, from: &dyn Site) -> String {
+pub(super) fn reverse_line(at: &Cli, name: &str, from: &dyn Site) -> String {
     format!("link reverse {name} --from {} --topics .* --yes --set-aside {}", from.bootstrap(), at.home().display())
 }
 
-pub fn write(at: &Cli, topic: &str, words: &str) {
+pub(super) fn write(at: &Cli, topic: &str, words: &str) {
     let flags = if words.contains(':') { "-p 0 -K:" } else { "-p 0" };
     at.ok_with(&format!("topic produce {topic} {flags}"), words.replace(' ', "\n").as_bytes());
 }
 
-pub fn read(at: &Cli, words: &str) -> String {
+pub(super) fn read(at: &Cli, words: &str) -> String {
     at.ok(&format!("topic consume {words}")).out.trim().replace('\n', " ")
 }
 

@@ -11,7 +11,7 @@ const AUTHORIZER: [&str; 2] = ["authorizer.enable=true", "allow.everyone.if.no.a
 
 /// Waits until the command's output has all of `present` and none of `absent`. A run of spaces counts as one.
 #[track_caller]
-pub fn until_shown(cli: &Cli, line: &str, present: &[&str], absent: &[&str]) {
+pub(super) fn until_shown(cli: &Cli, line: &str, present: &[&str], absent: &[&str]) {
     let output = || cli.run(line).out.split_whitespace().collect::<Vec<_>>().join(" ");
     until_value(&format!("{line} shows {present:?} without {absent:?}"), output, |out| {
         present.iter().all(|text| out.contains(text)) && !absent.iter().any(|text| out.contains(text))

@@ -5,7 +5,7 @@ use thalweg_tests::until_value;
 
 use super::following::until_shown;
 
-pub const AUTHORIZER: [&str; 2] = ["authorizer.enable=true", "super.users=User:ANONYMOUS"];
+pub(super) const AUTHORIZER: [&str; 2] = ["authorizer.enable=true", "super.users=User:ANONYMOUS"];
 
 #[test]
 fn acls_are_narrowed_to_the_copied_names_unless_wide_ones_are_asked_for() {

@@ -1,7 +1,7 @@
 //! Recovery on real nodes: the procedures of docs/operate/recovery.md, and further accidents of the coordinators' data.
 
 mod lost_node;
-pub mod nodes;
+pub(crate) mod nodes;
 mod procedures;
 mod rejoin;
 

@@ -17,7 +17,7 @@ use thalweg_tests::page::Deployment;
 use thalweg_tests::{Cli, Conn, tethered, until, until_some};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shape {
+pub(crate) enum Shape {
     /// Fixed ids and peers, as in the Helm chart.
     Static,
     /// Node 1 starts alone, and the others join with a token.
@@ -27,7 +27,7 @@ pub enum Shape {
 }
 
 /// Nodes 1 to 3 have both roles. Node 4 is only a broker, and does not run at first.
-pub struct Nodes {
+pub(crate) struct Nodes {
     pub shape: Shape,
     pub dir: TempDir,
     pub kafka: BTreeMap<usize, String>,
@@ -44,16 +44,16 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    pub fn with_data() -> Nodes {
+    pub(crate) fn with_data() -> Nodes {
         Nodes::with_topic(Shape::Static, "t")
     }
 
     /// The topic has the records a and b on nodes 1 to 3, and group `g` has read a.
-    pub fn with_topic(shape: Shape, topic: &str) -> Nodes {
+    pub(crate) fn with_topic(shape: Shape, topic: &str) -> Nodes {
         Nodes::with_settings(shape, topic, Vec::new())
     }
 
-    pub fn with_settings(shape: Shape, topic: &str, settings: Vec<&'static str>) -> Nodes {
+    pub(crate) fn with_settings(shape: Shape, topic: &str, settings: Vec<&'static str>) -> Nodes {
         let mut nodes = Nodes::configured(shape);
         nodes.settings = settings;
         let cli = nodes.cli();
@@ -132,28 +132,28 @@ impl Nodes {
         )
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    pub fn data(&self, id: usize) -> PathBuf {
+    pub(crate) fn data(&self, id: usize) -> PathBuf {
         self.path(&id.to_string())
     }
 
-    pub fn config(&self, id: usize) -> PathBuf {
+    pub(crate) fn config(&self, id: usize) -> PathBuf {
         self.data(id).with_extension("toml")
     }
 
-    pub fn log(&self, id: usize) -> String {
+    pub(crate) fn log(&self, id: usize) -> String {
         fs::read_to_string(self.data(id).with_extension("log")).unwrap_or_default()
     }
 
-    pub fn cli(&self) -> Rc<Cli> {
+    pub(crate) fn cli(&self) -> Rc<Cli> {
         Rc::clone(&self.cli)
     }
 
     /// The node's usual command, which is the same for every start.
-    pub fn command(&self, id: usize) -> Command {
+    pub(crate) fn command(&self, id: usize) -> Command {
         let mut command = tethered(binary());
         command.args(["start", "--config"]).arg(self.config(id)).arg("--data-dir").arg(self.data(id));
         if self.shape != Shape::Static && id > 1 {
@@ -165,32 +165,32 @@ impl Nodes {
         command
     }
 
-    pub fn start(&mut self, id: usize) {
+    pub(crate) fn start(&mut self, id: usize) {
         let log = File::options().create(true).append(true).open(self.data(id).with_extension("log")).unwrap();
         self.running.insert(id, self.command(id).stdout(Stdio::null()).stderr(log).spawn().unwrap());
     }
 
-    pub fn stop(&mut self, id: usize) {
+    pub(crate) fn stop(&mut self, id: usize) {
         let mut child = self.running.remove(&id).unwrap();
         kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
         assert!(child.wait().unwrap().success(), "node {id} stops cleanly");
     }
 
     /// Returns the last line of the node's log.
-    pub fn await_exit(&mut self, id: usize) -> String {
+    pub(crate) fn await_exit(&mut self, id: usize) -> String {
         until_some(&format!("the exit of node {id}"), || self.running.get_mut(&id).unwrap().try_wait().unwrap());
         self.running.remove(&id);
         self.log(id).lines().last().unwrap_or_default().to_owned()
     }
 
     /// As [`Nodes::await_exit`], and the exit is a success.
-    pub fn await_removal(&mut self, id: usize) -> String {
+    pub(crate) fn await_removal(&mut self, id: usize) -> String {
         let status = until_some("the exit", || self.running.get_mut(&id).unwrap().try_wait().unwrap());
         assert!(status.success(), "node {id} exits with {status}");
         self.await_exit(id)
     }
 
-    pub fn await_voters(&mut self) {
+    pub(crate) fn await_voters(&mut self) {
         self.until("three voters", |nodes| {
             let listed = nodes.json("coordinator list");
             listed["coordinators"].as_array().into_iter().flatten().filter(|node| node["voter"] == true).count() == 3
@@ -198,11 +198,11 @@ impl Nodes {
     }
 
     /// Null while the command fails.
-    pub fn json(&self, words: &str) -> Value {
+    pub(crate) fn json(&self, words: &str) -> Value {
         serde_json::from_str(&self.cli.run(&format!("{words} --format json")).out).unwrap_or_default()
     }
 
-    pub fn kill(&mut self, id: usize) {
+    pub(crate) fn kill(&mut self, id: usize) {
         if let Some(mut child) = self.running.remove(&id) {
             child.kill().unwrap();
             child.wait().unwrap();
@@ -210,7 +210,7 @@ impl Nodes {
     }
 
     /// A node that can take the lead is a voter and has every entry.
-    pub fn start_and_await_rebuild(&mut self, ids: &[usize]) {
+    pub(crate) fn start_and_await_rebuild(&mut self, ids: &[usize]) {
         // A node with fixed peers asks for its vote; one that joined by token is given it.
         let promotions = |nodes: &Nodes| {
             let logs: String = (1..=3).map(|id| nodes.log(id)).collect();
@@ -225,7 +225,7 @@ impl Nodes {
         }
     }
 
-    pub fn await_isr(&mut self, topic: &str, count: usize) {
+    pub(crate) fn await_isr(&mut self, topic: &str, count: usize) {
         self.until(&format!("{count} in sync for {topic}"), |nodes| {
             let partition = nodes.partition(topic);
             partition["leader"].is_number() && partition["isr"].as_array().is_some_and(|isr| isr.len() == count)
@@ -234,7 +234,7 @@ impl Nodes {
 
     /// Fails if a node exits meanwhile.
     #[track_caller]
-    pub fn until(&mut self, what: &str, is_done: impl Fn(&Nodes) -> bool) {
+    pub(crate) fn until(&mut self, what: &str, is_done: impl Fn(&Nodes) -> bool) {
         until(what, || {
             if is_done(self) {
                 return true;
@@ -247,16 +247,16 @@ impl Nodes {
     }
 
     /// Partition 0; null while the topic cannot be described.
-    pub fn partition(&self, topic: &str) -> Value {
+    pub(crate) fn partition(&self, topic: &str) -> Value {
         self.json(&format!("topic describe {topic}"))[0]["partitions"][0].clone()
     }
 
-    pub fn read(&self, words: &str) -> String {
+    pub(crate) fn read(&self, words: &str) -> String {
         self.cli().ok(&format!("topic consume {words} -e")).out
     }
 
     /// A new producer id, a new generation of a group that no backup has, and the leader epoch of a partition that has moved.
-    pub fn counters(&self) -> [i64; 3] {
+    pub(crate) fn counters(&self) -> [i64; 3] {
         let mut conn = Conn::open(&self.kafka[&4]);
         let producer_id = init_producer_id(&mut conn).0;
         let generation = stable_group_on(conn, "newer").generation;
@@ -285,19 +285,19 @@ impl Drop for Nodes {
     }
 }
 
-pub fn newest(store: &Path, extension: &str) -> PathBuf {
+pub(crate) fn newest(store: &Path, extension: &str) -> PathBuf {
     let paths = fs::read_dir(store.join("db")).unwrap().map(|entry| entry.unwrap().path());
     paths.filter(|path| path.extension().is_some_and(|found| found == extension)).max().unwrap()
 }
 
 /// In the first record of a write-ahead log, or the first block of a table.
-pub fn flip(path: &Path) {
+pub(crate) fn flip(path: &Path) {
     let mut bytes = fs::read(path).unwrap();
     bytes[10] ^= 1;
     fs::write(path, bytes).unwrap();
 }
 
-pub fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     if to.exists() {
         fs::remove_dir_all(to).unwrap();
     }

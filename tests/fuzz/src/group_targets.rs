@@ -2,7 +2,7 @@
 
 // The module is private to the coordinator and needs nothing else from it.
 #[path = "../../../coordinator/src/registry/subscription.rs"]
-mod subscription;
+pub mod subscription;
 
 /// No result is larger than its input, and an assignment survives encoding.
 pub fn consumer_protocol(data: &[u8]) {

@@ -6,7 +6,7 @@ use thalweg_model::acl::Hosts;
 
 // The whole coordinator takes minutes to build, and the module needs nothing else from it.
 #[path = "../../../coordinator/src/token.rs"]
-mod token;
+pub mod token;
 
 use token::JoinToken;
 

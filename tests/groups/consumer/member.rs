@@ -11,7 +11,7 @@ use kafka_protocol::messages::*;
 use thalweg_tests::calls::{group_id, text, topic_name};
 use thalweg_tests::{Conn, Node, unique};
 
-pub struct Member {
+pub(crate) struct Member {
     pub conn: Conn,
     pub epoch: i32,
     /// The next heartbeat, without its epoch.
@@ -19,7 +19,7 @@ pub struct Member {
 }
 
 impl Member {
-    pub fn join(node: &Node, request: ConsumerGroupHeartbeatRequest) -> Member {
+    pub(crate) fn join(node: &Node, request: ConsumerGroupHeartbeatRequest) -> Member {
         let mut member = Member { conn: node.conn(), epoch: 0, next: request };
         member.heartbeat();
         member.next = member
@@ -31,7 +31,7 @@ impl Member {
     }
 
     /// Acknowledges the last assignment, and returns the partition numbers of the present one.
-    pub fn heartbeat(&mut self) -> Vec<i32> {
+    pub(crate) fn heartbeat(&mut self) -> Vec<i32> {
         let response = self.conn.call(1, &self.next.clone().with_member_epoch(self.epoch));
         assert_eq!(response.error_code, 0, "{response:?}");
         self.epoch = response.member_epoch;
@@ -44,12 +44,12 @@ impl Member {
         self.next.topic_partitions.iter().flatten().flat_map(|topic| topic.partitions.clone()).collect()
     }
 
-    pub fn leave(&mut self, epoch: i32) -> i16 {
+    pub(crate) fn leave(&mut self, epoch: i32) -> i16 {
         self.conn.call(1, &self.next.clone().with_member_epoch(epoch)).error_code
     }
 
     /// The error codes of a plain and of a transactional commit for a partition of `t`.
-    pub fn commit(&mut self, epoch: i32, partition: i32) -> (i16, i16) {
+    pub(crate) fn commit(&mut self, epoch: i32, partition: i32) -> (i16, i16) {
         let partitions = vec![OffsetCommitRequestPartition::default().with_partition_index(partition)];
         let plain = OffsetCommitRequest::default()
             .with_group_id(group_id("g"))
@@ -80,7 +80,7 @@ impl Member {
         )
     }
 
-    pub fn fetch_offsets(&mut self, epoch: i32) -> i16 {
+    pub(crate) fn fetch_offsets(&mut self, epoch: i32) -> i16 {
         let group = OffsetFetchRequestGroup::default().with_group_id(group_id("g"));
         let group = group.with_member_id(Some(self.next.member_id.clone())).with_member_epoch(epoch);
         self.conn.call(9, &OffsetFetchRequest::default().with_groups(vec![group])).groups[0].error_code
@@ -88,7 +88,7 @@ impl Member {
 }
 
 /// The first heartbeat of a subscriber to `t`.
-pub fn joining(member_id: &str) -> ConsumerGroupHeartbeatRequest {
+pub(crate) fn joining(member_id: &str) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest::default()
         .with_group_id(group_id("g"))
         .with_member_id(text(member_id))
@@ -97,6 +97,6 @@ pub fn joining(member_id: &str) -> ConsumerGroupHeartbeatRequest {
         .with_topic_partitions(Some(Vec::new()))
 }
 
-pub fn describe(conn: &mut Conn) -> DescribedGroup {
+pub(crate) fn describe(conn: &mut Conn) -> DescribedGroup {
     conn.call(1, &ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id("g")])).groups.remove(0)
 }

@@ -1,6 +1,6 @@
 //! Consumer groups (KIP-848) and group configurations, through the Kafka protocol.
 
-pub mod member;
+pub(crate) mod member;
 
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -21,7 +21,7 @@ fn start() -> Node {
     node
 }
 
-pub fn set_config(conn: &mut Conn, key: &str, value: &str) -> i16 {
+pub(crate) fn set_config(conn: &mut Conn, key: &str, value: &str) -> i16 {
     let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
     let resource =
         AlterConfigsResource::default().with_resource_type(32).with_resource_name(text("g")).with_configs(vec![config]);

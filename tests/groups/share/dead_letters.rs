@@ -7,12 +7,12 @@ use thalweg_tests::{Batch, Cli, Cluster, Conn, Record, until_some};
 use crate::share::member::{ACCEPT, Member, REJECT, RELEASE, counts, reports};
 use crate::share::{configure, delete_records, start};
 
-pub const COPY_TO_DLQ: [&str; 2] =
+pub(super) const COPY_TO_DLQ: [&str; 2] =
     ["errors.deadletterqueue.topic.name=dlq.t", "errors.deadletterqueue.copy.record.enable=true"];
-pub const ENABLE: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
-pub const QUICK_FAILOVER: [&str; 2] = ["broker.session.timeout.ms = 3000", "broker.heartbeat.interval.ms = 300"];
+pub(super) const ENABLE: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
+pub(super) const QUICK_FAILOVER: [&str; 2] = ["broker.session.timeout.ms = 3000", "broker.heartbeat.interval.ms = 300"];
 
-pub fn leader(cluster: &Cluster, topic: &str) -> Conn {
+pub(super) fn leader(cluster: &Cluster, topic: &str) -> Conn {
     Conn::open(cluster.addrs().split(',').nth(cluster.until_led(topic)).unwrap())
 }
 

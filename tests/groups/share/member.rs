@@ -11,7 +11,7 @@ use thalweg_tests::calls::{group_id, text, topic_id, topic_name};
 use thalweg_tests::{Conn, unique, until, until_some};
 use uuid::Uuid;
 
-pub struct Member {
+pub(super) struct Member {
     pub conn: Conn,
     pub id: String,
     pub session_epoch: i32,
@@ -20,24 +20,24 @@ pub struct Member {
 }
 
 impl Member {
-    pub fn join(mut conn: Conn) -> Member {
+    pub(super) fn join(mut conn: Conn) -> Member {
         let topic_id = topic_id(&mut conn, "t");
         let mut member = Member { conn, id: unique("m"), session_epoch: 0, partition: 0, topic_id };
         until("the member joins", || member.heartbeat("g", 0).error_code == 0);
         member
     }
 
-    pub fn heartbeat(&mut self, group: &str, epoch: i32) -> ShareGroupHeartbeatResponse {
+    pub(super) fn heartbeat(&mut self, group: &str, epoch: i32) -> ShareGroupHeartbeatResponse {
         let request =
             ShareGroupHeartbeatRequest::default().with_group_id(group_id(group)).with_member_id(text(&self.id));
         self.conn.call(1, &request.with_member_epoch(epoch).with_subscribed_topic_names(Some(vec![topic_name("t")])))
     }
 
-    pub fn fetch_once(&mut self, min_bytes: i32) -> ShareFetchResponse {
+    pub(super) fn fetch_once(&mut self, min_bytes: i32) -> ShareFetchResponse {
         self.fetch_waiting(min_bytes, 200)
     }
 
-    pub fn fetch_waiting(&mut self, min_bytes: i32, wait_ms: i32) -> ShareFetchResponse {
+    pub(super) fn fetch_waiting(&mut self, min_bytes: i32, wait_ms: i32) -> ShareFetchResponse {
         let partitions = vec![FetchPartition::default().with_partition_index(self.partition)];
         let request = ShareFetchRequest::default()
             .with_group_id(Some(group_id("g")))
@@ -49,7 +49,7 @@ impl Member {
     }
 
     /// Waits for records. Returns each acquired offset with its delivery count.
-    pub fn fetch(&mut self) -> Vec<(i64, i16)> {
+    pub(super) fn fetch(&mut self) -> Vec<(i64, i16)> {
         let data = until_some("records", || {
             let response = self.fetch_once(1);
             assert_eq!(response.error_code, 0);
@@ -65,7 +65,7 @@ impl Member {
     }
 
     /// One type for each offset from `first` on. Returns the error code.
-    pub fn ack(&mut self, first: i64, types: &[i8]) -> i16 {
+    pub(super) fn ack(&mut self, first: i64, types: &[i8]) -> i16 {
         let batch =
             AcknowledgementBatch::default().with_first_offset(first).with_last_offset(first + types.len() as i64 - 1);
         let partition = AcknowledgePartition::default()
@@ -85,7 +85,7 @@ impl Member {
 }
 
 /// The group's Inspect reports; none after an error.
-pub fn reports(conn: &mut Conn) -> Vec<Value> {
+pub(super) fn reports(conn: &mut Conn) -> Vec<Value> {
     let id = conn.send_parts(1_000, 0, 2, &[119, 2, b'g', 0]);
     let body = conn.receive_body(1, id);
     let start = body.windows(2).position(|pair| pair == b"[{");
@@ -93,12 +93,12 @@ pub fn reports(conn: &mut Conn) -> Vec<Value> {
 }
 
 /// The records that are waiting, in flight, awaiting a dead letter, dead-lettered and discarded.
-pub fn counts(conn: &mut Conn) -> Option<[u64; 5]> {
+pub(super) fn counts(conn: &mut Conn) -> Option<[u64; 5]> {
     let reports = Some(reports(conn)).filter(|reports| !reports.is_empty())?;
     let sum = |name| reports.iter().map(|report| report[format!("{name}_count")].as_u64()).sum::<Option<u64>>();
     Some([sum("waiting")?, sum("in_flight")?, sum("dead_letter_pending")?, sum("dead_lettered")?, sum("discarded")?])
 }
 
-pub const ACCEPT: i8 = 1;
-pub const RELEASE: i8 = 2;
-pub const REJECT: i8 = 3;
+pub(super) const ACCEPT: i8 = 1;
+pub(super) const RELEASE: i8 = 2;
+pub(super) const REJECT: i8 = 3;

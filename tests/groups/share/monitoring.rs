@@ -8,7 +8,7 @@ use crate::share::member::{ACCEPT, Member, REJECT, reports};
 use crate::share::{delete_records, start};
 
 /// Waits until `doctor` has a line about queues with this mark and text. Returns the exit code.
-pub fn until_doctor_says(node: &Node, mark: &str, text: &str) -> i32 {
+pub(super) fn until_doctor_says(node: &Node, mark: &str, text: &str) -> i32 {
     until_some(text, || {
         let ran = Cli::at(node.addr()).run("doctor");
         let says = |line: &str| line.starts_with(mark) && line.contains("queues") && line.contains(text);

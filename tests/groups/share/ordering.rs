@@ -10,9 +10,9 @@ use crate::share::member::{ACCEPT, Member, REJECT, RELEASE, reports};
 use crate::share::monitoring::until_doctor_says;
 use crate::share::{configure, start};
 
-pub const ORDERED: &str = "share.ordering=key";
+pub(super) const ORDERED: &str = "share.ordering=key";
 
-pub fn keyed(keys: &[&str]) -> Batch {
+pub(super) fn keyed(keys: &[&str]) -> Batch {
     Batch::of(keys.iter().map(|key| Record::keyed(key, key)).collect())
 }
 
@@ -26,7 +26,7 @@ fn take(member: &mut Member, count: usize) -> Vec<i64> {
     offsets
 }
 
-pub fn assert_gets_nothing(member: &mut Member) {
+pub(super) fn assert_gets_nothing(member: &mut Member) {
     let response = member.fetch_once(1);
     let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     assert_eq!((response.error_code, partitions.flat_map(|data| &data.acquired_records).count()), (0, 0));

@@ -12,14 +12,14 @@ use thalweg_wire::messages::{
 };
 use thalweg_wire::{Message, Request};
 
-pub struct Thread {
+pub(super) struct Thread {
     pub conn: Conn,
     pub next: StreamsGroupHeartbeatRequest,
     pub last: StreamsGroupHeartbeatResponse,
 }
 
 impl Thread {
-    pub fn join(node: &Node, request: StreamsGroupHeartbeatRequest) -> Thread {
+    pub(super) fn join(node: &Node, request: StreamsGroupHeartbeatRequest) -> Thread {
         let mut thread = Thread { conn: node.conn(), next: request, last: Default::default() };
         thread.heartbeat();
         thread.next.topology = None;
@@ -27,7 +27,7 @@ impl Thread {
     }
 
     /// Acknowledges the last assignment, and returns the present tasks. Standby tasks are in brackets.
-    pub fn heartbeat(&mut self) -> String {
+    pub(super) fn heartbeat(&mut self) -> String {
         self.last = call(&mut self.conn, &self.next);
         assert_eq!(self.last.error_code, 0, "{:?}", self.last);
         self.next.member_epoch = self.last.member_epoch;
@@ -45,21 +45,21 @@ impl Thread {
     }
 
     /// Sends heartbeats until the coordinator has seen the internal topics.
-    pub fn wait_for_tasks(&mut self) -> String {
+    pub(super) fn wait_for_tasks(&mut self) -> String {
         (0..10_000).map(|_| self.heartbeat()).find(|tasks| !tasks.is_empty()).expect("the member gets tasks")
     }
 
-    pub fn leave(&mut self) {
+    pub(super) fn leave(&mut self) {
         self.next.member_epoch = -1;
         self.heartbeat();
     }
 
     /// The error codes of a plain and of a transactional commit for a partition of `t`.
-    pub fn commit(&self, node: &Node, epoch: i32, partition: i32) -> (i16, i16) {
+    pub(super) fn commit(&self, node: &Node, epoch: i32, partition: i32) -> (i16, i16) {
         self.as_consumer(node).commit(epoch, partition)
     }
 
-    pub fn fetch_offsets(&self, node: &Node, epoch: i32) -> i16 {
+    pub(super) fn fetch_offsets(&self, node: &Node, epoch: i32) -> i16 {
         self.as_consumer(node).fetch_offsets(epoch)
     }
 
@@ -71,7 +71,7 @@ impl Thread {
 }
 
 /// Subtopology 0 repartitions `t`. Subtopology 1 reads the result and has a store.
-pub fn joining(member_id: &str) -> StreamsGroupHeartbeatRequest {
+pub(super) fn joining(member_id: &str) -> StreamsGroupHeartbeatRequest {
     let internal = |name: &str, policy: &str| {
         let topic_configs = vec![KeyValue { key: "cleanup.policy".into(), value: policy.into() }];
         vec![TopicInfo { name: name.into(), topic_configs, ..Default::default() }]
@@ -101,11 +101,11 @@ pub fn joining(member_id: &str) -> StreamsGroupHeartbeatRequest {
     }
 }
 
-pub fn describe(conn: &mut Conn) -> DescribedGroup {
+pub(super) fn describe(conn: &mut Conn) -> DescribedGroup {
     call(conn, &StreamsGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() }).groups.remove(0)
 }
 
-pub fn call<R: Request>(conn: &mut Conn, request: &R) -> R::Response {
+pub(super) fn call<R: Request>(conn: &mut Conn, request: &R) -> R::Response {
     let mut body = BytesMut::new();
     request.encode(&mut body, 1).unwrap();
     let id = conn.send_parts(R::api_code(), 1, 2, &body);

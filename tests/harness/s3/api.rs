@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::http::{Request, Response};
 use super::{ACCESS_KEY, BUCKET, Faults, Operation, REGION, path_of};
 
-pub fn operation(request: &Request) -> Operation {
+pub(super) fn operation(request: &Request) -> Operation {
     match request.method.as_str() {
         "PUT" => Operation::Put,
         "GET" if request.query.contains_key("list-type") => Operation::List,
@@ -19,7 +19,7 @@ pub fn operation(request: &Request) -> Operation {
 }
 
 /// Checks the key's id and the region, but not the signature.
-pub fn answer(objects: &mut BTreeMap<String, Bytes>, faults: &Faults, request: &Request) -> Response {
+pub(super) fn answer(objects: &mut BTreeMap<String, Bytes>, faults: &Faults, request: &Request) -> Response {
     let authorization = request.header("authorization");
     if !authorization.contains(ACCESS_KEY) {
         // S3 repeats parts of the request too.
@@ -75,7 +75,7 @@ pub fn answer(objects: &mut BTreeMap<String, Bytes>, faults: &Faults, request: &
     }
 }
 
-pub fn error(status: u16, code: &str) -> Response {
+pub(super) fn error(status: u16, code: &str) -> Response {
     Response::new(status, format!("<Error><Code>{code}</Code></Error>"))
 }
 

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, Write};
 
 use bytes::Bytes;
 
-pub struct Request {
+pub(super) struct Request {
     pub method: String,
     pub path: String,
     pub query: BTreeMap<String, String>,
@@ -14,7 +14,7 @@ pub struct Request {
     pub body: Bytes,
 }
 
-pub struct Response {
+pub(super) struct Response {
     pub status: u16,
     pub headers: String,
     pub body: Bytes,
@@ -22,7 +22,7 @@ pub struct Response {
 
 impl Request {
     /// `None` if the connection ends first.
-    pub fn read(stream: &mut impl BufRead) -> Option<Request> {
+    pub(super) fn read(stream: &mut impl BufRead) -> Option<Request> {
         let mut lines = stream.lines().map_while(Result::ok).take_while(|line| !line.is_empty());
         let first = lines.next()?;
         let header =
@@ -38,22 +38,22 @@ impl Request {
         Some(Request { method, path: decode(path), query, headers, body: body.into() })
     }
 
-    pub fn header(&self, name: &str) -> &str {
+    pub(super) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }
 
-    pub fn parameter(&self, name: &str) -> &str {
+    pub(super) fn parameter(&self, name: &str) -> &str {
         self.query.get(name).map_or("", String::as_str)
     }
 }
 
 impl Response {
-    pub fn new(status: u16, body: impl Into<Bytes>) -> Response {
+    pub(super) fn new(status: u16, body: impl Into<Bytes>) -> Response {
         Response { status, headers: String::new(), body: body.into() }
     }
 
     /// Announces the whole body, and sends `body_bytes` of it.
-    pub fn write(&self, stream: &mut impl Write, body_bytes: usize) -> io::Result<()> {
+    pub(super) fn write(&self, stream: &mut impl Write, body_bytes: usize) -> io::Result<()> {
         let Response { status, headers, body } = self;
         stream
             .write_all(format!("HTTP/1.1 {status} -\r\nContent-Length: {}\r\n{headers}\r\n", body.len()).as_bytes())?;

@@ -7,7 +7,7 @@ use thalweg_wire::codec::{FieldSpec, Kind};
 use thalweg_wire::{Api, messages};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Inflation {
+pub(super) enum Inflation {
     /// A string or byte field of this length.
     Text(usize),
     /// An array of this many copies of its first element.
@@ -18,13 +18,13 @@ pub enum Inflation {
 
 /// A string or an array of a request.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub(super) struct Place {
     /// Such as `/topics/name`. Paths lead through the first element of each array.
     pub path: String,
     pub is_array: bool,
 }
 
-pub struct Encoder<'a> {
+pub(super) struct Encoder<'a> {
     pub out: Vec<u8>,
     /// Every string and array that was written.
     pub places: Vec<Place>,
@@ -37,7 +37,12 @@ pub struct Encoder<'a> {
 
 impl<'a> Encoder<'a> {
     /// A field that `request` lacks is 0, empty or null, and an array that it lacks has one such element if it is inflated.
-    pub fn request(key: Api, version: i16, request: &Value, target: Option<(&'a str, Inflation)>) -> Encoder<'a> {
+    pub(super) fn request(
+        key: Api,
+        version: i16,
+        request: &Value,
+        target: Option<(&'a str, Inflation)>,
+    ) -> Encoder<'a> {
         let is_flexible = key.is_flexible(version);
         let mut encoder = Encoder { out: Vec::new(), places: Vec::new(), version, is_flexible, target, variable: None };
         encoder.structure("", &message_fields(key, true), request);
@@ -206,7 +211,7 @@ fn bytes_of(value: &Value) -> Vec<u8> {
     }
 }
 
-pub struct Decoder<'a> {
+pub(super) struct Decoder<'a> {
     rest: &'a [u8],
     version: i16,
     is_flexible: bool,
@@ -217,7 +222,7 @@ pub struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    pub fn response(key: Api, version: i16, body: &'a [u8]) -> (Value, Decoder<'a>) {
+    pub(super) fn response(key: Api, version: i16, body: &'a [u8]) -> (Value, Decoder<'a>) {
         let is_flexible = key.is_flexible(version);
         let mut decoder = Decoder { rest: body, version, is_flexible, error_codes: Vec::new(), overlong: Vec::new() };
         let value = decoder.structure(&message_fields(key, false));

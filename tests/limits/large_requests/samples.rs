@@ -7,7 +7,7 @@ use thalweg_wire::Api::{self, *};
 
 use crate::large_requests::server::Server;
 
-pub struct Sample {
+pub(super) struct Sample {
     pub request: Value,
     /// The error that the request gets as it is; 0 for none.
     pub error_code: i16,
@@ -31,7 +31,7 @@ impl Sample {
     }
 }
 
-pub fn samples(key: Api, server: &mut Server) -> Vec<Sample> {
+pub(super) fn samples(key: Api, server: &mut Server) -> Vec<Sample> {
     let (name, id) = (server.new_name(), server.topic_id.clone());
     let offsets = json!([{"name": "t", "topic_id": id, "partitions": [{"committed_metadata": "m"}]}]);
     let new = Sample::new;
@@ -265,7 +265,7 @@ fn questions(topic_id: &Value) -> Vec<Sample> {
 }
 
 /// In the oldest versions that list everything.
-pub fn listings() -> [(Api, i16, Value); 9] {
+pub(super) fn listings() -> [(Api, i16, Value); 9] {
     let resources =
         [(2, "t"), (4, ""), (32, GROUP)].map(|(kind, name)| json!({"resource_type": kind, "resource_name": name}));
     [
@@ -290,7 +290,7 @@ fn streams_join(group_id: &str) -> Value {
     })
 }
 
-pub fn acl(name: &str) -> Value {
+pub(super) fn acl(name: &str) -> Value {
     json!({
         "resource_type": 2, "resource_name": name, "resource_pattern_type": 3, "principal": "User:u", "host": "*",
         "operation": 3, "permission_type": 3,
@@ -302,7 +302,7 @@ fn acl_filter(name: Option<&str>) -> Value {
 }
 
 /// The fields that identify a new transactional producer.
-pub fn producer(server: &mut Server) -> Value {
+pub(super) fn producer(server: &mut Server) -> Value {
     let name = server.new_name();
     let response = server.ok(InitProducerId, initializing(&name));
     json!({"transactional_id": name, "producer_id": response["producer_id"], "producer_epoch": response["producer_epoch"]})

@@ -13,7 +13,7 @@ use thalweg_wire::Api::{self, *};
 use crate::large_requests::codec::{Decoder, Encoder};
 use crate::large_requests::samples;
 
-pub struct Server {
+pub(super) struct Server {
     node: Node,
     stream: TcpStream,
     log: File,
@@ -23,13 +23,13 @@ pub struct Server {
     pub topic_id: Value,
 }
 
-pub enum Reply {
+pub(super) enum Reply {
     Body(Vec<u8>),
     /// The node closed the connection, and its log names the field of the request that is too long.
     Refused,
 }
 
-pub enum Fault {
+pub(super) enum Fault {
     /// The node has used far more CPU time than it may, and has not responded.
     Busy,
     Other(String),
@@ -37,7 +37,7 @@ pub enum Fault {
 
 impl Server {
     /// The numbers of topics, ACLs and transactional ids are a fixed part of `group_count`.
-    pub fn start(group_count: usize) -> Server {
+    pub(super) fn start(group_count: usize) -> Server {
         let node = Node::start(&SETTINGS);
         let log = File::open(node.data_dir().with_extension("log")).unwrap();
         let mut server =
@@ -75,23 +75,23 @@ impl Server {
     }
 
     /// After a fault the node may hang, even after a restart.
-    pub fn replace(&mut self) {
+    pub(super) fn replace(&mut self) {
         self.node.kill();
         *self = Server::start(self.group_count);
     }
 
-    pub fn reconnect(&mut self) {
+    pub(super) fn reconnect(&mut self) {
         self.stream = connect(&self.node);
     }
 
     /// A name that no request has used.
-    pub fn new_name(&mut self) -> String {
+    pub(super) fn new_name(&mut self) -> String {
         self.name_count += 1;
         format!("name-{}", self.name_count)
     }
 
     /// Sends a request in its newest version, and requires that it succeeds.
-    pub fn ok(&mut self, key: Api, request: Value) -> Value {
+    pub(super) fn ok(&mut self, key: Api, request: Value) -> Value {
         let version = *key.versions().end();
         let body = Encoder::request(key, version, &request, None).out;
         let Ok(Reply::Body(body)) = self.exchange(key, version, &body, |_| false) else { panic!("{key}: no response") };
@@ -101,7 +101,7 @@ impl Server {
     }
 
     /// Returns the CPU time that the node used too. Gives up once that exceeds `cpu_max`.
-    pub fn measure(
+    pub(super) fn measure(
         &mut self,
         key: Api,
         version: i16,
@@ -171,7 +171,7 @@ impl Server {
     }
 
     /// The broker leads, and has never been fenced: that would have raised the leader epoch.
-    pub fn check_lease(&mut self) -> Result<(), Fault> {
+    pub(super) fn check_lease(&mut self) -> Result<(), Fault> {
         let request = json!({"replica_id": -1, "topics": [{"name": "t", "partitions": [{"timestamp": -2, "current_leader_epoch": 0}]}]});
         let body = Encoder::request(ListOffsets, 4, &request, None).out;
         let Reply::Body(body) = self.exchange(ListOffsets, 4, &body, |_| false)? else {
@@ -186,7 +186,7 @@ impl Server {
     }
 
     /// The oldest clients can list all that is stored.
-    pub fn check_listings(&mut self) -> Result<(), Fault> {
+    pub(super) fn check_listings(&mut self) -> Result<(), Fault> {
         for (key, version, request) in samples::listings() {
             let body = Encoder::request(key, version, &request, None).out;
             let Reply::Body(body) = self.exchange(key, version, &body, |_| false)? else { panic!("{key} is refused") };
@@ -204,7 +204,7 @@ impl Server {
     }
 
     /// The node was never fenced, starts again, takes a change and lists what it has.
-    pub fn finish(mut self) -> Result<(), Fault> {
+    pub(super) fn finish(mut self) -> Result<(), Fault> {
         self.check_lease()?;
         self.node.kill();
         self.node.restart();

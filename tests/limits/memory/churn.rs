@@ -19,9 +19,9 @@ use thalweg_wire::messages::streams_group_heartbeat::{Subtopology, Topology};
 use thalweg_wire::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 /// Takes a new connection to the leader of [`TOPIC`], and a name that nothing else has.
-pub type Lifecycle = fn(Conn, &str);
+pub(super) type Lifecycle = fn(Conn, &str);
 
-pub fn classic_group(conn: Conn, name: &str) {
+pub(super) fn classic_group(conn: Conn, name: &str) {
     let mut member = stable_group_on(conn, name);
     let id = member.id().to_owned();
     commit(&mut member.conn, name, &id, member.generation, TOPIC);
@@ -31,7 +31,7 @@ pub fn classic_group(conn: Conn, name: &str) {
     delete_group(&mut member.conn, name);
 }
 
-pub fn consumer_group(mut conn: Conn, name: &str) {
+pub(super) fn consumer_group(mut conn: Conn, name: &str) {
     let member = ConsumerGroupHeartbeatRequest::default().with_group_id(group_id(name)).with_member_id(text(name));
     let join = member.clone().with_rebalance_timeout_ms(300_000).with_topic_partitions(Some(Vec::new()));
     let join = join.with_subscribed_topic_names(Some(Vec::new()));
@@ -42,7 +42,7 @@ pub fn consumer_group(mut conn: Conn, name: &str) {
     delete_group(&mut conn, name);
 }
 
-pub fn streams_group(mut conn: Conn, name: &str) {
+pub(super) fn streams_group(mut conn: Conn, name: &str) {
     let part = Subtopology { subtopology_id: "0".into(), source_topics: vec![TOPIC.into()], ..Default::default() };
     let member = StreamsGroupHeartbeatRequest { group_id: name.into(), member_id: name.into(), ..Default::default() };
     let join = StreamsGroupHeartbeatRequest {
@@ -61,7 +61,7 @@ pub fn streams_group(mut conn: Conn, name: &str) {
 }
 
 /// Its session ends with the connection.
-pub fn share_group(mut conn: Conn, name: &str) {
+pub(super) fn share_group(mut conn: Conn, name: &str) {
     let member = ShareGroupHeartbeatRequest::default().with_group_id(group_id(name)).with_member_id(text(name));
     let joined = conn.call(1, &member.clone().with_subscribed_topic_names(Some(vec![topic_name(TOPIC)])));
     assert_eq!(joined.error_code, 0, "{joined:?}");
@@ -74,7 +74,7 @@ pub fn share_group(mut conn: Conn, name: &str) {
 }
 
 /// It has two replicas and a setting. It gets a record, a fetch session, and a commit of a group that stays.
-pub fn topic(mut conn: Conn, name: &str) {
+pub(super) fn topic(mut conn: Conn, name: &str) {
     assert_eq!(create_replicated_topic(&mut conn, name, 1, 2, &[("retention.ms", "3600000")]).error_code, 0);
     let answer = metadata(&mut conn, 12, Some(&[name]), false);
     let leader = answer.brokers.iter().find(|broker| broker.node_id == answer.topics[0].partitions[0].leader_id);
@@ -86,7 +86,7 @@ pub fn topic(mut conn: Conn, name: &str) {
 }
 
 /// An idempotent and a transactional one.
-pub fn producers(mut conn: Conn, name: &str) {
+pub(super) fn producers(mut conn: Conn, name: &str) {
     let (id, epoch) = init_producer_id(&mut conn);
     assert_eq!(produce(&mut conn, TOPIC, Batch::values(&[name]).producer(id, epoch, 0).encode()).error_code, 0);
     // On a slow machine, the id may expire before its first use.
@@ -97,7 +97,7 @@ pub fn producers(mut conn: Conn, name: &str) {
 }
 
 /// It names a library, opens a fetch session, is refused a write, and closes in the middle of a request.
-pub fn connection(mut conn: Conn, name: &str) {
+pub(super) fn connection(mut conn: Conn, name: &str) {
     name_library(&mut conn, name);
     let end = list_offset(&mut conn, TOPIC, 0, -1).1;
     Fetch { session_epoch: 0, ..Fetch::default() }.one(&mut conn, TOPIC, end);
@@ -106,7 +106,7 @@ pub fn connection(mut conn: Conn, name: &str) {
 }
 
 /// It has a new id, leads a partition that broker 1 copies, and is removed. Returns its address.
-pub fn broker(cluster: &mut Cluster) -> String {
+pub(super) fn broker(cluster: &mut Cluster) -> String {
     let (position, name) = (cluster.add_broker(), unique("t"));
     let addr = cluster.addr(position).to_owned();
     let mut conn = Conn::open(&addr);
@@ -119,7 +119,7 @@ pub fn broker(cluster: &mut Cluster) -> String {
 }
 
 /// Creates and deletes `count` topics. Their only replica is on a paused broker, so they cost no files.
-pub fn topics_without_logs(cluster: &mut Cluster, count: usize) {
+pub(super) fn topics_without_logs(cluster: &mut Cluster, count: usize) {
     let position = cluster.add_broker();
     cluster.pause(position);
     let mut conn = cluster.conn();
@@ -175,4 +175,4 @@ fn streams_heartbeat(conn: &mut Conn, request: &StreamsGroupHeartbeatRequest) ->
 }
 
 /// It lasts, and has one partition.
-pub const TOPIC: &str = "lasting";
+pub(super) const TOPIC: &str = "lasting";

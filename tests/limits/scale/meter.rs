@@ -8,7 +8,7 @@ use std::{fs, thread};
 use thalweg_tests::Cluster;
 
 #[derive(Default)]
-pub struct Cost {
+pub(super) struct Cost {
     pub seconds: f64,
     /// Of all nodes.
     pub cpu_ms: f64,
@@ -21,7 +21,7 @@ pub struct Cost {
 }
 
 /// A node that starts during the operation counts from zero, and one that ends does not count.
-pub fn measure(cluster: &mut Cluster, operation: impl FnOnce(&mut Cluster)) -> Cost {
+pub(super) fn measure(cluster: &mut Cluster, operation: impl FnOnce(&mut Cluster)) -> Cost {
     let pids = cluster.pids();
     // Resets the peak of the resident memory.
     pids.iter().for_each(|pid| fs::write(format!("/proc/{pid}/clear_refs"), "5").unwrap());
@@ -51,7 +51,7 @@ pub fn measure(cluster: &mut Cluster, operation: impl FnOnce(&mut Cluster)) -> C
 }
 
 /// Waits until the nodes have written no more than heartbeats for longer than a broker delays its catalog.
-pub fn settle(cluster: &mut Cluster) {
+pub(super) fn settle(cluster: &mut Cluster) {
     let pids = cluster.pids();
     let written = || pids.iter().map(|pid| Reading::of(*pid).written_bytes).sum::<u64>();
     let mut history = vec![written()];

@@ -20,7 +20,7 @@ use crate::scale::Measured;
 use crate::scale::meter::{measure, settle};
 
 /// The topic has `size` partitions of two replicas, and ten groups have an offset in each.
-pub fn run(size: i32) -> Vec<Measured> {
+pub(super) fn run(size: i32) -> Vec<Measured> {
     // Periodic work on all partitions would count toward whichever operation it falls into.
     let mut cluster = Cluster::start(
         3,

@@ -6,7 +6,7 @@ use thalweg_tests::{Cli, until_value};
 use crate::data::cluster::{Released, array, object, string};
 
 impl Released {
-    pub fn check(&self) {
+    pub(super) fn check(&self) {
         let topics = object(&self.expected["topics"]);
         let listed = self.json("topic list");
         let mut names: Vec<&str> = topics.keys().map(String::as_str).collect();
@@ -40,7 +40,7 @@ impl Released {
         self.until_ok("cluster health");
     }
 
-    pub fn check_restored(&self) {
+    pub(super) fn check_restored(&self) {
         self.check_records(1, self.named("topics").filter(|(_, expected)| is_tiered(expected)));
         self.check_outputs(1);
     }
@@ -105,7 +105,7 @@ impl Released {
     }
 
     /// One share group delivers exactly its unfinished records, which leaves it with none.
-    pub fn drain_a_queue(&mut self) {
+    pub(super) fn drain_a_queue(&mut self) {
         let mut queues = self.expected.get_mut("queues").and_then(Value::as_array_mut).into_iter().flatten();
         let Some(queue) = queues.find(|queue| queue["counts"]["waiting"] != 0) else { return };
         let line = format!("topic consume {} -G {} --share -e", string(&queue["topic"]), string(&queue["group"]));
@@ -116,7 +116,7 @@ impl Released {
         queue["counts"]["waiting"] = 0.into();
     }
 
-    pub fn append_to_every_partition(&mut self) {
+    pub(super) fn append_to_every_partition(&mut self) {
         for (topic, expected) in self.expected["topics"].as_object_mut().expect("an object") {
             let source = expected["source"].as_str().map(Cli::at);
             let cli = source.as_ref().unwrap_or(&self.cli);

@@ -14,7 +14,7 @@ use thalweg_tests::wait::until_within;
 use thalweg_tests::{Cli, DEADLINE, tethered, until_value};
 
 /// Nodes of the binary under test over one unpacked archive.
-pub struct Released {
+pub(super) struct Released {
     dir: TempDir,
     pub expected: Value,
     pub cli: Cli,
@@ -29,14 +29,14 @@ pub struct Released {
 }
 
 #[derive(Clone, Copy)]
-pub struct Release {
+pub(super) struct Release {
     pub commit: &'static str,
     /// Its highest feature level.
     pub level: u64,
 }
 
 impl Released {
-    pub fn unpack(release: Release, archive: &str) -> Released {
+    pub(super) fn unpack(release: Release, archive: &str) -> Released {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let package = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs the test"));
         let path = package.join(format!("fixtures/release-{}/{archive}.tar.gz", release.commit));
@@ -60,7 +60,7 @@ impl Released {
         }
     }
 
-    pub fn start(&mut self) {
+    pub(super) fn start(&mut self) {
         let all = array(&self.expected["nodes"]).iter().chain(self.expected.get("link_source"));
         self.nodes = all.map(|flags| self.spawn(flags)).collect();
         let unhealthy = || {
@@ -73,12 +73,12 @@ impl Released {
     }
 
     /// Does not wait for them.
-    pub fn start_first(&mut self, count: usize) {
+    pub(super) fn start_first(&mut self, count: usize) {
         self.nodes = array(&self.expected["nodes"])[..count].iter().map(|flags| self.spawn(flags)).collect();
     }
 
     /// The gRPC address of the first node.
-    pub fn coordinator(&self) -> &str {
+    pub(super) fn coordinator(&self) -> &str {
         let mut flags = array(&self.expected["nodes"][0]).iter();
         flags.find_map(|flag| string(flag).strip_prefix("--coordinator-listen=")).expect("the archive names it")
     }
@@ -93,24 +93,24 @@ impl Released {
     }
 
     /// Stops the node at `position` in order, and starts it again.
-    pub fn restart(&mut self, position: usize) {
+    pub(super) fn restart(&mut self, position: usize) {
         kill_process(Pid::from_child(&self.nodes[position]), Signal::TERM).expect("the node is ours to stop");
         assert!(self.nodes[position].wait().expect("it was started here").success());
         self.nodes[position] = self.spawn(&self.expected["nodes"][position]);
     }
 
     /// Of all nodes.
-    pub fn log(&self) -> String {
+    pub(super) fn log(&self) -> String {
         fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
 
     /// Replaces the data directory of the only node by one that is restored from the bucket.
-    pub fn restore(&self) {
+    pub(super) fn restore(&self) {
         fs::remove_dir_all(self.dir.path().join("1")).expect("the archive has this directory");
         Cli::nowhere().ok(&self.located("cluster restore --from file://DIR/bucket --data-dir DIR/1 --yes"));
     }
 
-    pub fn kill(&mut self) {
+    pub(super) fn kill(&mut self) {
         for mut node in self.nodes.drain(..) {
             // Fails only for a process that has exited.
             let _ = node.kill();
@@ -118,26 +118,26 @@ impl Released {
         }
     }
 
-    pub fn level(&self) -> u64 {
+    pub(super) fn level(&self) -> u64 {
         let line = format!("cluster upgrade status --coordinators {}", self.coordinator());
         self.json(&self.as_admin(&line))["level"].as_u64().expect("a number")
     }
 
     /// Adds the flags that a command needs for the gRPC port of this cluster.
-    pub fn as_admin(&self, line: &str) -> String {
+    pub(super) fn as_admin(&self, line: &str) -> String {
         self.expected["admin_flags"].as_str().map_or(line.to_owned(), |flags| format!("{line} {}", self.located(flags)))
     }
 
     /// Replaces `DIR` with the path of the unpacked archive.
-    pub fn located(&self, line: &str) -> String {
+    pub(super) fn located(&self, line: &str) -> String {
         line.replace("DIR", self.dir.path().to_str().expect("the path is text"))
     }
 
-    pub fn until_ok(&self, line: &str) -> String {
+    pub(super) fn until_ok(&self, line: &str) -> String {
         self.cli.run_until(line, |ran| ran.code == 0).out
     }
 
-    pub fn json(&self, line: &str) -> Value {
+    pub(super) fn json(&self, line: &str) -> Value {
         serde_json::from_str(&self.until_ok(&format!("{line} --format json"))).expect("the output is JSON")
     }
 }
@@ -152,15 +152,15 @@ impl Drop for Released {
     }
 }
 
-pub fn string(value: &Value) -> &str {
+pub(super) fn string(value: &Value) -> &str {
     value.as_str().expect("a string")
 }
 
-pub fn array(value: &Value) -> &[Value] {
+pub(super) fn array(value: &Value) -> &[Value] {
     value.as_array().expect("an array")
 }
 
-pub fn object(value: &Value) -> &Map<String, Value> {
+pub(super) fn object(value: &Value) -> &Map<String, Value> {
     value.as_object().expect("an object")
 }
 

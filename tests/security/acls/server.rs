@@ -10,7 +10,7 @@ use thalweg_tests::calls::text;
 use thalweg_tests::node::{binary, free_addr};
 use thalweg_tests::{Cli, Conn, tethered, until};
 
-pub struct Server {
+pub(super) struct Server {
     child: Child,
     command: Command,
     internal: String,
@@ -19,7 +19,7 @@ pub struct Server {
 }
 
 impl Server {
-    pub fn start(settings: &[&str]) -> Server {
+    pub(super) fn start(settings: &[&str]) -> Server {
         let (internal, external) = (free_addr(), free_addr());
         let cli = Cli::at(&internal);
         let mut command = tethered(binary());
@@ -46,7 +46,7 @@ impl Server {
         let _ = self.child.wait();
     }
 
-    pub fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.kill();
         self.child = self.command.spawn().unwrap();
         self.await_listener();
@@ -59,19 +59,19 @@ impl Server {
         });
     }
 
-    pub fn log(&self) -> String {
+    pub(super) fn log(&self) -> String {
         fs::read_to_string(self.cli.home().join("log")).unwrap()
     }
 
-    pub fn admin(&self) -> Conn {
+    pub(super) fn admin(&self) -> Conn {
         Conn::open(&self.internal)
     }
 
-    pub fn alice(&self) -> Conn {
+    pub(super) fn alice(&self) -> Conn {
         self.login("hunter2").unwrap()
     }
 
-    pub fn login(&self, password: &str) -> Option<Conn> {
+    pub(super) fn login(&self, password: &str) -> Option<Conn> {
         let mut conn = Conn::open(&self.external);
         conn.call(1, &request!(SaslHandshakeRequest { mechanism: "PLAIN" }));
         let request = SaslAuthenticateRequest::default().with_auth_bytes(format!("\0alice\0{password}").into());
@@ -79,7 +79,7 @@ impl Server {
     }
 
     /// Replaces all ACLs with these permissions of alice.
-    pub fn grant(&self, permissions: &[(Operation, ResourceType, &str)]) {
+    pub(super) fn grant(&self, permissions: &[(Operation, ResourceType, &str)]) {
         let mut admin = self.admin();
         let all = request!(DeleteAclsRequest { filters: [{
             resource_type_filter: (1), resource_name_filter: (None), pattern_type_filter: (1),

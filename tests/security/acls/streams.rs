@@ -32,7 +32,7 @@ fn only_a_member_that_may_create_an_internal_topic_gets_it() {
 }
 
 /// The first heartbeat of a member of group `a` that reads `t`.
-pub fn joining(changelogs: &[&str]) -> StreamsGroupHeartbeatRequest {
+pub(super) fn joining(changelogs: &[&str]) -> StreamsGroupHeartbeatRequest {
     let changelogs = changelogs.iter().map(|name| TopicInfo { name: (*name).into(), ..Default::default() });
     let subtopology = Subtopology {
         source_topics: vec!["t".into()],
@@ -52,7 +52,7 @@ pub fn joining(changelogs: &[&str]) -> StreamsGroupHeartbeatRequest {
 }
 
 /// In version 1, with the product's codec, because the harness's lacks these APIs. Returns the correlation id.
-pub fn send<R: Request>(conn: &mut Conn, request: &R) -> i32 {
+pub(super) fn send<R: Request>(conn: &mut Conn, request: &R) -> i32 {
     let mut body = BytesMut::new();
     request.encode(&mut body, 1).unwrap();
     conn.send_parts(R::api_code(), 1, 2, &body)

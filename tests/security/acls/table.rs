@@ -143,18 +143,18 @@ fn state(server: &Server) -> Vec<String> {
     names.split(' ').chain(["Inspect placement"]).map(|name| Probe::new(&mut admin).send(name)).collect()
 }
 
-pub struct Probe<'a> {
+pub(super) struct Probe<'a> {
     conn: &'a mut Conn,
     /// The broker must close the connection instead of responding.
     is_stranger: bool,
 }
 
 impl Probe<'_> {
-    pub fn new(conn: &mut Conn) -> Probe<'_> {
+    pub(super) fn new(conn: &mut Conn) -> Probe<'_> {
         Probe { conn, is_stranger: false }
     }
 
-    pub fn is_denied(&mut self, name: &str) -> bool {
+    pub(super) fn is_denied(&mut self, name: &str) -> bool {
         let response = self.send(name).replace("topic_config_error_code", "");
         match name {
             "ListGroups" => !response.contains("\"g\""),
@@ -166,7 +166,7 @@ impl Probe<'_> {
 
     /// The response as text. Requests that change something use values that `state` would show.
     #[rustfmt::skip]
-    pub fn send(&mut self, name: &str) -> String {
+    pub(super) fn send(&mut self, name: &str) -> String {
         macro_rules! call {
             ($version:literal, $request:ident $fields:tt) => { self.call($version, &request!($request $fields)) };
         }

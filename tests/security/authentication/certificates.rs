@@ -7,12 +7,12 @@ use thalweg_tests::{Cli, until};
 use crate::authentication::fixture::{Files, Secured};
 
 /// Creates `NAME.pem` and `NAME.key`. `key` is an argument of `-newkey`, or a curve.
-pub fn create(files: &Files, name: &str, key: &str, flags: &str) {
+pub(super) fn create(files: &Files, name: &str, key: &str, flags: &str) {
     let key = if key.starts_with("P-") { format!("ec -pkeyopt ec_paramgen_curve:{key}") } else { key.to_owned() };
     files.openssl(&format!("req -newkey {key} -nodes -keyout {name}.key -out {name}.pem {flags}"));
 }
 
-pub fn by(ca: &str) -> String {
+pub(super) fn by(ca: &str) -> String {
     format!("-x509 -CA {ca}.pem -CAkey {ca}.key -addext basicConstraints=CA:FALSE")
 }
 

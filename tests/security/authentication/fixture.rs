@@ -8,11 +8,11 @@ use thalweg_tests::node::free_addr;
 use thalweg_tests::{Cli, Node, until_value};
 
 /// Certificates in the home folder of a command line: `ca`, `server`, and whatever a test issues.
-pub struct Files {
+pub(super) struct Files {
     pub cli: Cli,
 }
 
-pub struct Secured {
+pub(super) struct Secured {
     pub node: Node,
     pub files: Files,
     pub ssl: String,
@@ -21,7 +21,7 @@ pub struct Secured {
 }
 
 impl Files {
-    pub fn new() -> Files {
+    pub(super) fn new() -> Files {
         let files = Files { cli: Cli::nowhere() };
         fs::write(files.path("extensions"), "subjectAltName=IP:127.0.0.1").unwrap();
         fs::write(files.path("password"), format!("{PASSWORD}\r\n")).unwrap();
@@ -30,33 +30,33 @@ impl Files {
         files
     }
 
-    pub fn path(&self, name: &str) -> String {
+    pub(super) fn path(&self, name: &str) -> String {
         self.cli.home().join(name).display().to_string()
     }
 
-    pub fn create_ca(&self, name: &str) {
+    pub(super) fn create_ca(&self, name: &str) {
         self.openssl(&format!("req -x509 {NEW_KEY} -subj /CN={name} -keyout {name}.key -out {name}.pem"));
     }
 
     /// With 0 days the certificate expires within a second.
-    pub fn issue(&self, name: &str, subject: &str, ca: &str, days: u32) {
+    pub(super) fn issue(&self, name: &str, subject: &str, ca: &str, days: u32) {
         self.openssl(&format!("req {NEW_KEY} -subj {subject} -keyout {name}.key -out request"));
         let signer = format!("-CA {ca}.pem -CAkey {ca}.key -CAcreateserial");
         self.openssl(&format!("x509 -req -in request {signer} -days {days} -extfile extensions -out {name}.pem"));
     }
 
-    pub fn issue_expired(&self, name: &str) {
+    pub(super) fn issue_expired(&self, name: &str) {
         self.issue(name, "/CN=expired", "ca", 0);
         thread::sleep(Duration::from_millis(1_100));
     }
 
-    pub fn try_openssl(&self, line: &str) -> std::process::Output {
+    pub(super) fn try_openssl(&self, line: &str) -> std::process::Output {
         let mut command = Command::new("openssl");
         command.args(line.split(' ')).current_dir(self.cli.home()).stdin(Stdio::null());
         command.output().expect("the openssl command is installed")
     }
 
-    pub fn openssl(&self, line: &str) {
+    pub(super) fn openssl(&self, line: &str) {
         let output = self.try_openssl(line);
         assert!(output.status.success(), "{line}: {output:?}");
     }
@@ -64,11 +64,11 @@ impl Files {
 
 impl Secured {
     /// The user `orders` has [`PASSWORD`].
-    pub fn start(settings: &[&str]) -> Secured {
+    pub(super) fn start(settings: &[&str]) -> Secured {
         Secured::start_with(Files::new(), settings)
     }
 
-    pub fn start_with(files: Files, settings: &[&str]) -> Secured {
+    pub(super) fn start_with(files: Files, settings: &[&str]) -> Secured {
         let (ssl, sasl, sasl_ssl) = (free_addr(), free_addr(), free_addr());
         let common = [
             format!("ssl.keystore.location={}", files.path("server.pem")),
@@ -86,21 +86,21 @@ impl Secured {
         secured
     }
 
-    pub fn create_user(&self, name: &str) {
+    pub(super) fn create_user(&self, name: &str) {
         Cli::at(self.node.addr()).ok_with(&format!("user create {name} --password-stdin"), PASSWORD.as_bytes());
     }
 
     /// The flags that reach the SASL_SSL listener as `orders`.
-    pub fn login_flags(&self) -> String {
+    pub(super) fn login_flags(&self) -> String {
         let (ca, password) = (self.files.path("ca.pem"), self.files.path("password"));
         format!("-b {} --tls-ca {ca} --sasl-user orders --sasl-password-file {password}", self.sasl_ssl)
     }
 
     #[track_caller]
-    pub fn until_logged(&self, text: &str) {
+    pub(super) fn until_logged(&self, text: &str) {
         until_value(text, || self.node.log(), |log| log.contains(text));
     }
 }
 
-pub const PASSWORD: &str = "correct-horse";
+pub(super) const PASSWORD: &str = "correct-horse";
 const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";

@@ -100,7 +100,7 @@ impl Drop for Running {
 }
 
 /// Returns the URL of a TLS port in front of the HTTP server at `url`.
-pub async fn serve_https(files: &Files, url: &str) -> String {
+pub(super) async fn serve_https(files: &Files, url: &str) -> String {
     let chain = CertificateDer::pem_file_iter(files.path("server.pem")).unwrap().map(Result::unwrap).collect();
     let key = PrivateKeyDer::from_pem_file(files.path("server.key")).unwrap();
     let builder = ServerConfig::builder_with_provider(thalweg_security::tls::provider());

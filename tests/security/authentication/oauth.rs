@@ -20,22 +20,22 @@ use crate::authentication::sasl::{authenticate, handshake, is_served, log_in};
 use crate::secured::fixture::curl;
 
 /// One RSA key, which tests publish under various ids.
-pub struct Issuer(Files);
+pub(super) struct Issuer(Files);
 
 impl Issuer {
-    pub fn new() -> Issuer {
+    pub(super) fn new() -> Issuer {
         let files = Files::new();
         assert!(files.try_openssl("genrsa -out issuer.key 2048").status.success());
         Issuer(files)
     }
 
     /// The modulus keeps its sign byte.
-    pub fn jwks(&self, id: &str) -> String {
+    pub(super) fn jwks(&self, id: &str) -> String {
         let der = self.0.try_openssl("rsa -in issuer.key -RSAPublicKey_out -outform DER").stdout;
         json!({"keys": [{"kty": "RSA", "kid": id, "n": encode(&der[8..265]), "e": "AQAB"}]}).to_string()
     }
 
-    pub fn token(&self, algorithm: &str, id: &str, user: &str, seconds: i64) -> String {
+    pub(super) fn token(&self, algorithm: &str, id: &str, user: &str, seconds: i64) -> String {
         self.sign(
             algorithm,
             id,
@@ -44,11 +44,11 @@ impl Issuer {
     }
 
     /// The Base64 of a certificate for the key.
-    pub fn certificate(&self) -> String {
+    pub(super) fn certificate(&self) -> String {
         STANDARD.encode(self.0.try_openssl("req -x509 -key issuer.key -subj /CN=issuer -outform DER").stdout)
     }
 
-    pub fn sign(&self, algorithm: &str, id: &str, claims: Value) -> String {
+    pub(super) fn sign(&self, algorithm: &str, id: &str, claims: Value) -> String {
         let message = [json!({"alg": algorithm, "kid": id}), claims].map(|part| encode(part.to_string())).join(".");
         fs::write(self.0.path("message"), &message).unwrap();
         let padding = if algorithm.starts_with("PS") { "pss -sigopt rsa_pss_saltlen:digest" } else { "pkcs1" };
@@ -66,14 +66,14 @@ impl Issuer {
 
 /// An HTTP server. It responds with status 503 while it has no body, and stalls while the body is locked.
 #[derive(Default)]
-pub struct Mock {
+pub(super) struct Mock {
     pub url: String,
     body: Mutex<Option<String>>,
     requests: Mutex<Vec<String>>,
 }
 
 impl Mock {
-    pub fn start() -> Arc<Mock> {
+    pub(super) fn start() -> Arc<Mock> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mock = Arc::new(Mock { url: format!("http://{}/", listener.local_addr().unwrap()), ..Mock::default() });
         let served = Arc::clone(&mock);
@@ -92,24 +92,24 @@ impl Mock {
         mock
     }
 
-    pub fn serve(&self, body: Option<String>) {
+    pub(super) fn serve(&self, body: Option<String>) {
         *self.body.lock().unwrap() = body;
     }
 
-    pub fn last_request(&self) -> String {
+    pub(super) fn last_request(&self) -> String {
         self.requests.lock().unwrap().last().cloned().unwrap_or_default()
     }
 
-    pub fn request_count(&self) -> usize {
+    pub(super) fn request_count(&self) -> usize {
         self.requests.lock().unwrap().len()
     }
 }
 
-pub fn node(url: &str) -> Secured {
+pub(super) fn node(url: &str) -> Secured {
     node_with(Files::new(), url, &[])
 }
 
-pub fn node_with(files: Files, url: &str, settings: &[&str]) -> Secured {
+pub(super) fn node_with(files: Files, url: &str, settings: &[&str]) -> Secured {
     let common: &[&str] = &[
         "sasl.enabled.mechanisms=OAUTHBEARER,SCRAM-SHA-256",
         &format!("sasl.oauthbearer.jwks.endpoint.url={url}"),
@@ -125,15 +125,15 @@ fn encode(bytes: impl AsRef<[u8]>) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-pub fn present(conn: &mut Conn, token: &str) -> SaslAuthenticateResponse {
+pub(super) fn present(conn: &mut Conn, token: &str) -> SaslAuthenticateResponse {
     log_in(conn, SaslMechanism::OAuthBearer, "", token).0
 }
 
-pub fn is_admitted(address: &str, token: &str) -> bool {
+pub(super) fn is_admitted(address: &str, token: &str) -> bool {
     present(&mut Conn::open(address), token).error_code == 0
 }
 
-pub fn is_disconnected(address: &str, token: &str) -> bool {
+pub(super) fn is_disconnected(address: &str, token: &str) -> bool {
     let mut conn = Conn::open(address);
     handshake(&mut conn, 1, "OAUTHBEARER");
     let message = format!("n,,\x01auth=Bearer {token}\x01\x01");

@@ -12,16 +12,16 @@ use thalweg_tests::{Cli, Conn, ErrorCode};
 
 use crate::authentication::fixture::{PASSWORD, Secured};
 
-pub fn handshake(conn: &mut Conn, version: i16, mechanism: &'static str) -> i16 {
+pub(super) fn handshake(conn: &mut Conn, version: i16, mechanism: &'static str) -> i16 {
     conn.call(version, &SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism))).error_code
 }
 
-pub fn authenticate(conn: &mut Conn, token: &[u8]) -> SaslAuthenticateResponse {
+pub(super) fn authenticate(conn: &mut Conn, token: &[u8]) -> SaslAuthenticateResponse {
     conn.call(2, &SaslAuthenticateRequest::default().with_auth_bytes(token.to_vec().into()))
 }
 
 /// Returns the last response and the tokens that were sent.
-pub fn log_in(
+pub(super) fn log_in(
     conn: &mut Conn,
     mechanism: SaslMechanism,
     user: &str,
@@ -39,7 +39,7 @@ pub fn log_in(
     }
 }
 
-pub fn is_served(conn: &mut Conn) -> bool {
+pub(super) fn is_served(conn: &mut Conn) -> bool {
     conn.send(1, &MetadataRequest::default());
     conn.receive_frame().is_some()
 }

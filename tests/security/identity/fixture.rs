@@ -17,13 +17,13 @@ use thalweg_tests::node::{binary, free_addr};
 use thalweg_tests::{Cli, tethered, until};
 
 /// `ca/` has the CA with its key. Nodes run in this directory.
-pub struct Site {
+pub(super) struct Site {
     dir: TempDir,
     pub ca: Authority,
 }
 
 /// Killed when dropped.
-pub struct Node {
+pub(super) struct Node {
     pub data: PathBuf,
     pub kafka: String,
     pub grpc: String,
@@ -32,64 +32,64 @@ pub struct Node {
 }
 
 impl Site {
-    pub fn new() -> Site {
+    pub(super) fn new() -> Site {
         let site = Site { dir: tempfile::tempdir().unwrap(), ca: Authority::generate("test").unwrap() };
         site.write("ca/ca.pem", &site.ca.certificate_pem());
         site.write("ca/ca.key", site.ca.key_pem().expose());
         site
     }
 
-    pub fn path(&self, name: &str) -> String {
+    pub(super) fn path(&self, name: &str) -> String {
         self.dir.path().join(name).display().to_string()
     }
 
-    pub fn write(&self, name: &str, text: &str) {
+    pub(super) fn write(&self, name: &str, text: &str) {
         let path = self.dir.path().join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         write_private(&path, text).unwrap();
     }
 
     /// Fills a `node.tls.dir` that has no CA key.
-    pub fn provide(&self, dir: &str, certified: &Certified) {
+    pub(super) fn provide(&self, dir: &str, certified: &Certified) {
         self.write(&format!("{dir}/ca.pem"), &self.ca.certificate_pem());
         self.write(&format!("{dir}/node.pem"), certified.to_pem().expose());
     }
 
-    pub fn issue(&self, subject: &Subject) -> Certified {
+    pub(super) fn issue(&self, subject: &Subject) -> Certified {
         self.ca.issue(subject, &[], Duration::from_secs(3_600)).unwrap().certified().unwrap()
     }
 
-    pub fn expired(&self, subject: &Subject) -> Certified {
+    pub(super) fn expired(&self, subject: &Subject) -> Certified {
         let certified = self.ca.issue(subject, &[], Duration::ZERO).unwrap().certified().unwrap();
         until("the certificate expires", || self.ca.trust().verify(&certified).is_err());
         certified
     }
 
-    pub fn tls(&self, subject: &Subject) -> Arc<NodeTls> {
+    pub(super) fn tls(&self, subject: &Subject) -> Arc<NodeTls> {
         self.presenting(self.issue(subject))
     }
 
-    pub fn presenting(&self, certified: Certified) -> Arc<NodeTls> {
+    pub(super) fn presenting(&self, certified: Certified) -> Arc<NodeTls> {
         NodeTls::client(self.ca.trust().clone(), certified)
     }
 
     /// A node that is not running yet.
-    pub fn node(&self, name: &str) -> Node {
+    pub(super) fn node(&self, name: &str) -> Node {
         Node { data: self.path(name).into(), kafka: free_addr(), grpc: free_addr(), protocol: "PLAINTEXT", child: None }
     }
 
-    pub fn start(&self, name: &str, flags: &str) -> Node {
+    pub(super) fn start(&self, name: &str, flags: &str) -> Node {
         let mut node = self.node(name);
         node.start(flags);
         node
     }
 
-    pub fn try_admin(&self, node: &Node, line: &str) -> Ran {
+    pub(super) fn try_admin(&self, node: &Node, line: &str) -> Ran {
         Cli::nowhere().run(&format!("{line} --coordinators {} --identity-dir {}", node.grpc, self.path("ca")))
     }
 
     /// Repeats the command while the coordinators have no leader.
-    pub fn admin(&self, node: &Node, line: &str) -> String {
+    pub(super) fn admin(&self, node: &Node, line: &str) -> String {
         let mut ran = self.try_admin(node, line);
         until("a coordinator leads", || {
             if ran.code == 4 {
@@ -101,70 +101,70 @@ impl Site {
         ran.out.trim().to_owned()
     }
 
-    pub fn join_flags(&self, node: &Node) -> String {
+    pub(super) fn join_flags(&self, node: &Node) -> String {
         format!("--join {} --token {}", node.grpc, self.admin(node, "cluster token create"))
     }
 }
 
 impl Node {
-    pub fn spawn(&mut self, flags: &str) {
+    pub(super) fn spawn(&mut self, flags: &str) {
         let Node { kafka, grpc, protocol, .. } = &self;
         let data = self.data.display();
         let listen = format!("--listen {protocol}://{kafka} --coordinator-listen {grpc} --http 127.0.0.1:0");
         self.spawn_line(&format!("start --data-dir {data} {listen} {flags}"));
     }
 
-    pub fn spawn_line(&mut self, line: &str) {
+    pub(super) fn spawn_line(&mut self, line: &str) {
         let file = |extension| File::create(self.data.with_extension(extension)).unwrap();
         let mut command = tethered(binary());
         command.env_clear().current_dir(self.data.parent().unwrap()).args(line.split_whitespace());
         self.child = Some(command.stdout(file("out")).stderr(file("log")).spawn().unwrap());
     }
 
-    pub fn start(&mut self, flags: &str) {
+    pub(super) fn start(&mut self, flags: &str) {
         self.spawn(flags);
         self.until_ready();
     }
 
-    pub fn until_ready(&mut self) {
+    pub(super) fn until_ready(&mut self) {
         until("the node is ready", || {
             assert!(!self.has_ended(), "the node has ended");
             fs::read_to_string(self.data.with_extension("out")).unwrap().contains("ready")
         });
     }
 
-    pub fn stop(&mut self) {
+    pub(super) fn stop(&mut self) {
         kill_process(Pid::from_child(self.child.as_ref().unwrap()), Signal::TERM).unwrap();
         until("the node stops", || self.has_ended());
     }
 
-    pub fn expect_failure(&mut self, message: &str) {
+    pub(super) fn expect_failure(&mut self, message: &str) {
         until("the node fails", || self.has_ended());
         assert!(!self.child.take().unwrap().wait().unwrap().success());
         assert!(self.log().contains(message), "no '{message}' in the log");
     }
 
-    pub fn expect_removal(&mut self, message: &str) {
+    pub(super) fn expect_removal(&mut self, message: &str) {
         until("the node ends", || self.has_ended());
         assert!(self.child.take().unwrap().wait().unwrap().success());
         assert!(self.log().contains(message), "no '{message}' in the log");
     }
 
-    pub fn until_logged(&self, text: &str) {
+    pub(super) fn until_logged(&self, text: &str) {
         until(text, || self.log().contains(text));
     }
 
     /// Since the last start.
-    pub fn log(&self) -> String {
+    pub(super) fn log(&self) -> String {
         fs::read_to_string(self.data.with_extension("log")).unwrap_or_default()
     }
 
-    pub fn certificate(&self) -> Certified {
+    pub(super) fn certificate(&self) -> Certified {
         let pem = fs::read(self.data.join("identity/current.pem")).unwrap();
         Certified::from_pem(&pem, &pem).unwrap()
     }
 
-    pub fn has_ca_key(&self) -> bool {
+    pub(super) fn has_ca_key(&self) -> bool {
         self.data.join("identity/ca.key").exists()
     }
 
@@ -186,12 +186,12 @@ impl Drop for Node {
     }
 }
 
-pub fn broker(id: i32) -> Subject {
+pub(super) fn broker(id: i32) -> Subject {
     Subject::node(Some(id), None)
 }
 
-pub fn coordinator(id: u64) -> Subject {
+pub(super) fn coordinator(id: u64) -> Subject {
     Subject::node(None, Some(id))
 }
 
-pub const WITH_CA: &str = "--set node.tls.dir=ca";
+pub(super) const WITH_CA: &str = "--set node.tls.dir=ca";

@@ -15,7 +15,7 @@ use crate::identity::fixture::Node;
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
 
 #[derive(Clone)]
-pub enum Caller {
+pub(super) enum Caller {
     Plain,
     /// TLS without a certificate.
     Pinned([u8; 32]),
@@ -25,12 +25,12 @@ pub enum Caller {
 }
 
 impl Caller {
-    pub fn connected(&self, node: &Node) -> Caller {
+    pub(super) fn connected(&self, node: &Node) -> Caller {
         Caller::Connected(RUNTIME.block_on(async { self.channel(node) }))
     }
 
     /// `method` is `SERVICE/METHOD`.
-    pub fn call(&self, node: &Node, method: &str, body: Vec<u8>) -> Result<Streaming<Bytes>, Status> {
+    pub(super) fn call(&self, node: &Node, method: &str, body: Vec<u8>) -> Result<Streaming<Bytes>, Status> {
         RUNTIME.block_on(async {
             let mut client = tonic::client::Grpc::new(self.channel(node));
             client.ready().await.unwrap();
@@ -39,11 +39,11 @@ impl Caller {
         })
     }
 
-    pub fn code(&self, node: &Node, method: &str, body: Vec<u8>) -> Code {
+    pub(super) fn code(&self, node: &Node, method: &str, body: Vec<u8>) -> Code {
         self.call(node, method, body).map_or_else(|status| status.code(), |_| Code::Ok)
     }
 
-    pub fn response<T: prost::Message + Default>(&self, node: &Node, method: &str, body: Vec<u8>) -> T {
+    pub(super) fn response<T: prost::Message + Default>(&self, node: &Node, method: &str, body: Vec<u8>) -> T {
         T::decode(next(&mut self.call(node, method, body).unwrap()).unwrap()).unwrap()
     }
 
@@ -59,7 +59,7 @@ impl Caller {
 }
 
 /// `None` once the stream has ended or failed.
-pub fn next(stream: &mut Streaming<Bytes>) -> Option<Bytes> {
+pub(super) fn next(stream: &mut Streaming<Bytes>) -> Option<Bytes> {
     RUNTIME.block_on(async { tokio::time::timeout(DEADLINE, stream.message()).await }).unwrap().ok().flatten()
 }
 

@@ -10,7 +10,7 @@ use thalweg_tests::Cli;
 use thalweg_tests::cli::Running;
 use thalweg_tests::node::free_addr;
 
-pub struct Dev {
+pub(crate) struct Dev {
     node: Running,
     /// Logs in as the administrator.
     pub cli: Cli,
@@ -21,7 +21,7 @@ pub struct Dev {
 
 impl Dev {
     /// Each of `flags` follows a space.
-    pub fn start(cli: Cli, flags: &str) -> Dev {
+    pub(crate) fn start(cli: Cli, flags: &str) -> Dev {
         let (data, http) = (format!("{}/data", cli.home().display()), free_addr());
         let mut node =
             ready(cli.start(&format!("dev --secure --data-dir {data} --listen {} --http {http}{flags}", free_addr())));
@@ -31,37 +31,37 @@ impl Dev {
     }
 
     /// Returns the flags that log in as this user.
-    pub fn create_user(&self, name: &str, password: &str) -> String {
+    pub(crate) fn create_user(&self, name: &str, password: &str) -> String {
         let file = format!("{}/{name}.password", self.cli.home().display());
         fs::write(&file, password).unwrap();
         self.cli.ok(&format!("user create {name} --password-file {file}"));
         format!("--sasl-user {name} --sasl-password-file {file}")
     }
 
-    pub fn get(&self, path: &str, flags: &str) -> (u16, String) {
+    pub(crate) fn get(&self, path: &str, flags: &str) -> (u16, String) {
         curl(&format!("--cacert {}/ca.pem https://{}{path} {flags}", self.dir, self.http))
     }
 
     /// Also returns the log.
-    pub fn stop(self) -> (Cli, String) {
+    pub(crate) fn stop(self) -> (Cli, String) {
         let log = stop(self.node);
         (self.cli, log)
     }
 }
 
-pub fn ready(mut node: Running) -> Running {
+pub(crate) fn ready(mut node: Running) -> Running {
     assert!(node.line().contains(" ready"), "{:?}", node.end());
     node
 }
 
 /// Returns the log.
-pub fn stop(node: Running) -> String {
+pub(crate) fn stop(node: Running) -> String {
     node.signal(Signal::TERM);
     node.end().err
 }
 
 /// The status and the body. The status is 0 without a response.
-pub fn curl(words: &str) -> (u16, String) {
+pub(crate) fn curl(words: &str) -> (u16, String) {
     let options = ["-s", "--noproxy", "*", "--path-as-is", "-m", "60", "-w", "%{http_code}"];
     let output = Command::new("curl").args(options).args(words.split_whitespace()).output().unwrap();
     let mut body = String::from_utf8(output.stdout).unwrap();
@@ -69,7 +69,7 @@ pub fn curl(words: &str) -> (u16, String) {
 }
 
 /// Every regular file below `dir`, with its mode and contents.
-pub fn files(dir: &Path) -> Vec<(PathBuf, u32, String)> {
+pub(crate) fn files(dir: &Path) -> Vec<(PathBuf, u32, String)> {
     let mut found = Vec::new();
     for path in fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
         let metadata = path.metadata().unwrap();

@@ -1,6 +1,6 @@
 //! Clusters that `thalweg security init` and `thalweg dev --secure` set up.
 
-pub mod fixture;
+pub(crate) mod fixture;
 mod http;
 mod rolling;
 mod schema_commands;

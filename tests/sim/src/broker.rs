@@ -501,12 +501,12 @@ impl World {
 }
 
 /// The code of an answer.
-pub fn code(error: Option<&v1::KafkaError>) -> ErrorCode {
+pub(crate) fn code(error: Option<&v1::KafkaError>) -> ErrorCode {
     let number = error.map_or(0, |error| error.code);
     i16::try_from(number).ok().and_then(ErrorCode::from_code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
 /// Topic configuration that a broker lays under a topic's own.
-pub fn no_defaults() -> BTreeMap<String, String> {
+pub(crate) fn no_defaults() -> BTreeMap<String, String> {
     BTreeMap::new()
 }

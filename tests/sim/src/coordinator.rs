@@ -474,4 +474,4 @@ impl World {
     }
 }
 
-pub const TOPIC: &str = "t";
+pub(crate) const TOPIC: &str = "t";

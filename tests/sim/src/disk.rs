@@ -53,7 +53,7 @@ impl Disk {
     }
 }
 
-pub fn dir_id(rng: &mut Rng) -> [u8; 16] {
+pub(crate) fn dir_id(rng: &mut Rng) -> [u8; 16] {
     let mut id = [1; 16];
     id[..8].copy_from_slice(&rng.next_u64().to_be_bytes());
     id

@@ -223,7 +223,7 @@ impl World {
 }
 
 /// What a group has committed, as these registries have it.
-pub fn offsets(machine: &Machine, group: usize, partition_count: usize) -> Vec<(i32, i64)> {
+pub(crate) fn offsets(machine: &Machine, group: usize, partition_count: usize) -> Vec<(i32, i64)> {
     let id = group_id(group);
     let offset = |partition: i32| Some((partition, machine.state().offset(&id, TOPIC, partition)?.offset));
     (0..partition_count as i32).filter_map(offset).collect()

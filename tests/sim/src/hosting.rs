@@ -432,7 +432,7 @@ fn settings(image: &Image, node: NodeId, lag_max: u64) -> ReplicaSettings {
     }
 }
 
-pub fn ends(log: &SimLog) -> LogEnds {
+pub(crate) fn ends(log: &SimLog) -> LogEnds {
     LogEnds { log_start_offset: log.start(), log_end_offset: log.end(), flushed_offset: log.flushed() }
 }
 

@@ -398,6 +398,6 @@ fn committed(partition: i32, offset: i64) -> v1::CommitOffset {
     v1::CommitOffset { topic: TOPIC.to_owned(), partition, offset, leader_epoch: -1, ..v1::CommitOffset::default() }
 }
 
-pub fn group_id(group: usize) -> String {
+pub(crate) fn group_id(group: usize) -> String {
     format!("g{group}")
 }

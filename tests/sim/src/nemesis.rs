@@ -476,4 +476,4 @@ const LATER_FAULTS: u64 = 0x1A7E_0000_0000_0000;
 /// Chosen so that no seed that had been kept by then draws the fault.
 const DURABILITY_FAULTS: u64 = 0x0378_0000_0000_0000;
 /// Kafka's number for a topic's configuration.
-pub const TOPIC_KIND: i32 = 2;
+pub(crate) const TOPIC_KIND: i32 = 2;

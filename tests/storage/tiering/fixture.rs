@@ -10,7 +10,7 @@ use thalweg_tests::restore::await_restorable;
 use thalweg_tests::{Batch, Cli, Cluster, Conn, S3, until, until_value};
 
 /// Has the topic `t`, with one partition.
-pub struct Tiered {
+pub(super) struct Tiered {
     pub cluster: Cluster,
     pub cli: Cli,
     /// Of the partition's objects.
@@ -19,16 +19,16 @@ pub struct Tiered {
 }
 
 /// Records leave the disk as soon as they are uploaded.
-pub const EVICTING: &str = "local.retention.bytes=0";
+pub(super) const EVICTING: &str = "local.retention.bytes=0";
 
 impl Tiered {
     /// With a replica on every broker. The last broker leads, so the first one responds while the leader is paused.
-    pub fn start(s3: &S3, brokers: usize, configs: &[&str]) -> Tiered {
+    pub(super) fn start(s3: &S3, brokers: usize, configs: &[&str]) -> Tiered {
         Tiered::start_at((s3.url(), s3.variables()), brokers, brokers, configs)
     }
 
     /// With replicas on the first brokers, of which the last one leads.
-    pub fn start_at(
+    pub(super) fn start_at(
         (url, variables): (String, Vec<(String, String)>),
         brokers: usize,
         replicas: usize,
@@ -58,19 +58,19 @@ impl Tiered {
         tiered
     }
 
-    pub fn elect(&self, broker: usize) {
+    pub(super) fn elect(&self, broker: usize) {
         if self.cluster.until_led("t") != broker {
             self.cli.ok(&format!("partition transfer-leader t --to {}", broker + 1));
         }
         until("the election", || self.cluster.until_led("t") == broker);
     }
 
-    pub fn leader(&self) -> Conn {
+    pub(super) fn leader(&self) -> Conn {
         self.cluster.leader_conn("t")
     }
 
     /// One batch for each offset, with its [`value`].
-    pub fn write(&self, offsets: Range<i64>) {
+    pub(super) fn write(&self, offsets: Range<i64>) {
         let mut conn = self.leader();
         for offset in offsets {
             assert_eq!(append(&mut conn, "t", Batch::values(&[&value(offset)]).encode()), offset);
@@ -78,25 +78,25 @@ impl Tiered {
     }
 
     /// Needs [`EVICTING`].
-    pub fn write_and_evict(&self, offsets: Range<i64>) {
+    pub(super) fn write_and_evict(&self, offsets: Range<i64>) {
         self.write(offsets.clone());
         self.until_evicted(offsets.end);
     }
 
-    pub fn until_evicted(&self, end: i64) {
+    pub(super) fn until_evicted(&self, end: i64) {
         until(&format!("the leader's disk starts at {end}"), || self.listed_offset(-4) == end);
         // Another thread renames the files afterwards.
         let leader = self.cluster.until_led("t");
         until("the evicted files are gone", || self.segments(leader).iter().all(|(base, _)| *base >= end));
     }
 
-    pub fn until_uploaded(&self, end: i64) {
+    pub(super) fn until_uploaded(&self, end: i64) {
         until(&format!("the uploaded end is {end}"), || {
             self.cli.json("topic describe t")[0]["partitions"][0]["tier"]["uploaded_end_offset"] == end
         });
     }
 
-    pub fn log_start(&self) -> i64 {
+    pub(super) fn log_start(&self) -> i64 {
         self.listed_offset(-2)
     }
 
@@ -108,7 +108,7 @@ impl Tiered {
 
     /// The log holds exactly these records.
     #[track_caller]
-    pub fn assert_readable(&self, offsets: Range<i64>) {
+    pub(super) fn assert_readable(&self, offsets: Range<i64>) {
         assert_eq!(self.log_start(), offsets.start);
         let values = read_from(&mut self.leader(), "t", offsets.start);
         assert_eq!(offsets_in(values.concat().as_bytes()), Vec::from_iter(offsets.clone()));
@@ -116,26 +116,26 @@ impl Tiered {
     }
 
     /// The partition's objects, oldest first.
-    pub fn keys(&self, s3: &S3) -> Vec<String> {
+    pub(super) fn keys(&self, s3: &S3) -> Vec<String> {
         s3.keys(&format!("{}/", self.folder))
     }
 
-    pub fn key_with(&self, s3: &S3, offset: i64) -> String {
+    pub(super) fn key_with(&self, s3: &S3, offset: i64) -> String {
         let has_offset = |key: &String| offsets_in(&s3.object(key).unwrap_or_default()).contains(&offset);
         self.keys(s3).into_iter().find(has_offset).unwrap()
     }
 
     /// The records in all objects, committed or not.
-    pub fn in_bucket(&self, s3: &S3) -> Vec<i64> {
+    pub(super) fn in_bucket(&self, s3: &S3) -> Vec<i64> {
         self.keys(s3).iter().flat_map(|key| offsets_in(&s3.object(key).unwrap_or_default())).collect()
     }
 
-    pub fn until_bucket_holds(&self, s3: &S3, offsets: Range<i64>) {
+    pub(super) fn until_bucket_holds(&self, s3: &S3, offsets: Range<i64>) {
         until(&format!("the bucket holds exactly {offsets:?}"), || self.in_bucket(s3).into_iter().eq(offsets.clone()));
     }
 
     /// Each segment's base offset and records, oldest first.
-    pub fn segments(&self, broker: usize) -> Vec<(i64, Vec<i64>)> {
+    pub(super) fn segments(&self, broker: usize) -> Vec<(i64, Vec<i64>)> {
         let files = fs::read_dir(self.cluster.log_dir(broker).join("t-0")).unwrap().flatten();
         let mut segments = Vec::from_iter(files.filter_map(|file| {
             let base = file.file_name().to_str()?.strip_suffix(".log")?.parse().ok()?;
@@ -145,12 +145,12 @@ impl Tiered {
         segments
     }
 
-    pub fn on_disk(&self, broker: usize) -> Vec<i64> {
+    pub(super) fn on_disk(&self, broker: usize) -> Vec<i64> {
         self.segments(broker).into_iter().flat_map(|(_, offsets)| offsets).collect()
     }
 
     /// Waits until one line of `cluster health` has all the words.
-    pub fn until_health_says(&self, words: &[&str]) {
+    pub(super) fn until_health_says(&self, words: &[&str]) {
         until_value(
             &format!("health says {words:?}"),
             || self.cli.run("cluster health"),
@@ -159,18 +159,18 @@ impl Tiered {
     }
 
     /// Only the summary of a bucket without problems has these words.
-    pub fn until_healthy(&self) {
+    pub(super) fn until_healthy(&self) {
         self.until_health_says(&["the bucket works", "to upload"]);
     }
 
     /// Empties the broker's cache.
-    pub fn restart(&mut self, broker: usize) {
+    pub(super) fn restart(&mut self, broker: usize) {
         self.cluster.stop(broker);
         self.cluster.restart(broker);
     }
 
     /// Once the bucket has the partition up to `end`.
-    pub fn wipe_and_restore(&mut self, end: i64) -> serde_json::Value {
+    pub(super) fn wipe_and_restore(&mut self, end: i64) -> serde_json::Value {
         let report = await_restorable(&self.cli, &self.url, &[("t", end)]);
         self.cluster.wipe_and_restore(&self.url);
         report
@@ -178,7 +178,7 @@ impl Tiered {
 }
 
 /// Of 1,000 bytes.
-pub fn value(offset: i64) -> String {
+pub(super) fn value(offset: i64) -> String {
     format!("record {offset:05}{}", ".".repeat(988))
 }
 
@@ -188,7 +188,7 @@ fn offsets_in(bytes: &[u8]) -> Vec<i64> {
 
 /// The objects below a folder of a `file://` bucket, in order. A writer's temporary file, `NAME#NUMBER`, is no object, and stays
 /// if its process ends.
-pub fn objects_below(folder: &Path) -> Vec<PathBuf> {
+pub(super) fn objects_below(folder: &Path) -> Vec<PathBuf> {
     let mut objects = Vec::new();
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {

@@ -6,7 +6,7 @@ use thalweg_tests::{S3, until};
 
 use super::fixture::{EVICTING, Tiered};
 
-pub async fn begin(tiered: &Tiered, id: &str) -> TransactionalProducer {
+pub(super) async fn begin(tiered: &Tiered, id: &str) -> TransactionalProducer {
     let client = Client::connect(ClientConfig::new(&tiered.cluster.addrs())).await.unwrap();
     let mut producer =
         TransactionalProducer::init(&client, TransactionConfig::new(id), ProducerConfig::default()).await.unwrap();
@@ -15,7 +15,7 @@ pub async fn begin(tiered: &Tiered, id: &str) -> TransactionalProducer {
 }
 
 /// Each record is a batch, and fills an object of its own unless its word ends with a dot.
-pub async fn send(producer: &mut TransactionalProducer, word: &str) {
+pub(super) async fn send(producer: &mut TransactionalProducer, word: &str) {
     let padding = " ".repeat(if word.ends_with('.') { 0 } else { 7_000 });
     producer.send(ProducerRecord::new("t").key(word.to_owned()).value(format!("{word}{padding}"))).await.unwrap();
     producer.flush().await.unwrap();
@@ -28,7 +28,7 @@ fn committed(tiered: &Tiered, from: i64) -> String {
 
 /// Waits for the last word, which an open transaction may hide for a while.
 #[track_caller]
-pub fn assert_committed(tiered: &Tiered, from: i64, words: &str) {
+pub(super) fn assert_committed(tiered: &Tiered, from: i64, words: &str) {
     until(words, || committed(tiered, from).ends_with(words.rsplit(' ').next().unwrap()));
     assert_eq!(committed(tiered, from), words);
 }

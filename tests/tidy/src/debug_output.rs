@@ -1,7 +1,7 @@
 //! Keeps Rust's debug output out of errors, audit lines and the log above level `debug`.
 
 /// `name` is the path from the root. Looks at the lines before the file's test module.
-pub fn check(name: &str, text: &str, breaches: &mut Vec<String>) {
+pub(crate) fn check(name: &str, text: &str, breaches: &mut Vec<String>) {
     if crate::is_test(name) || EXEMPT_FILES.contains(&name) {
         return;
     }

@@ -1,7 +1,7 @@
 //! Keeps a node's code from opening files by their paths, past the directories that it has pinned (REPLICATION G12).
 
 /// `name` is the path from the root. Looks at the lines before the file's tests.
-pub fn check(name: &str, text: &str, breaches: &mut Vec<String>) {
+pub(crate) fn check(name: &str, text: &str, breaches: &mut Vec<String>) {
     let is_in = |places: &[&str]| places.iter().any(|place| name.starts_with(place));
     if !is_in(NODE_CODE) || is_in(EXEMPT) || crate::is_test(name) {
         return;

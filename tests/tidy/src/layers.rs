@@ -1,7 +1,7 @@
 //! The order of the folders inside a crate: each may import only those after it.
 
 /// Reports each path in `text` that leads to an earlier layer. `name` is the file's path from the repository's root.
-pub fn check(name: &str, text: &str, breaches: &mut Vec<String>) {
+pub(crate) fn check(name: &str, text: &str, breaches: &mut Vec<String>) {
     for (root, prefix, order) in LAYERS {
         let Some(inner) = name.strip_prefix(root) else { continue };
         let prefix: Vec<&str> = prefix.split_terminator("::").collect();

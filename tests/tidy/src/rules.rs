@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::Source;
 
 /// Each variant of `InvariantId` needs a `check!` in product code.
-pub fn check_invariants(sources: &[Source], breaches: &mut Vec<String>) {
+pub(crate) fn check_invariants(sources: &[Source], breaches: &mut Vec<String>) {
     let code = code_of(sources);
     let checked: BTreeSet<&str> = between(&code, "check!(InvariantId::", ',').collect();
 
@@ -19,7 +19,7 @@ pub fn check_invariants(sources: &[Source], breaches: &mut Vec<String>) {
 }
 
 /// The zoo and the `mutant!` calls must name the same switches. `sources` includes the simulator.
-pub fn check_mutants(sources: &[Source], breaches: &mut Vec<String>) {
+pub(crate) fn check_mutants(sources: &[Source], breaches: &mut Vec<String>) {
     let zoo = code_of(sources.iter().filter(|source| source.name == ZOO));
     let listed: BTreeSet<&str> =
         between(&zoo, "&[\"", ']').flat_map(|list| list.split(['"', ','])).filter(|name| !name.is_empty()).collect();

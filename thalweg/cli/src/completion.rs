@@ -9,13 +9,13 @@ use thalweg_admin::failure::Failure;
 use crate::shared::output::stdout;
 
 #[derive(Debug, Args)]
-pub struct Completion {
+pub(crate) struct Completion {
     #[arg(value_enum)]
     shell: Shell,
 }
 
 impl Completion {
-    pub fn run(self, mut command: clap::Command) -> Result<(), Failure> {
+    pub(crate) fn run(self, mut command: clap::Command) -> Result<(), Failure> {
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut command, "thalweg", &mut script);
         Ok(stdout().write_all(&script)?)

@@ -10,7 +10,7 @@ use thalweg_node::config::environment::{image_root, variables};
 ///
 /// # Errors
 /// The container's command is a shell, which this image does not have.
-pub fn prepare(words: &[OsString]) -> Result<(), Failure> {
+pub(crate) fn prepare(words: &[OsString]) -> Result<(), Failure> {
     let variables = variables();
     let Some(root) = image_root(&variables) else { return Ok(()) };
     let verb = words.get(1).map(Path::new).unwrap_or(Path::new(""));

@@ -11,7 +11,7 @@ use crate::shared::own_node::{HTTP, ask, split};
 
 #[derive(Debug, Args)]
 #[command(after_help = "The exit code is 0 once the node serves requests and has caught up after its start.")]
-pub struct Health {
+pub(crate) struct Health {
     /// The node's HTTP address; a wildcard address means this machine
     #[arg(long, env = "THALWEG_HTTP", default_value = HTTP)]
     http: SocketAddr,
@@ -21,7 +21,7 @@ pub struct Health {
 }
 
 impl Health {
-    pub fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self) -> Result<(), Failure> {
         let page = if self.live { "/health/live" } else { "/health/ready" };
         let address = own_address(self.http);
         let answer = ask(address, page).map_err(|error| {

@@ -9,7 +9,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{self, Output, Table};
 
 #[derive(Debug, Subcommand)]
-pub enum LimitCommand {
+pub(crate) enum LimitCommand {
     /// Create a limit, or replace all of the one with this name
     Set(Set),
     /// List limits with their usage
@@ -18,7 +18,7 @@ pub enum LimitCommand {
     Delete(Delete),
 }
 
-pub async fn run(command: LimitCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: LimitCommand) -> Result<(), Failure> {
     match command {
         LimitCommand::Set(verb) => verb.run().await,
         LimitCommand::List(verb) => verb.run().await,
@@ -27,7 +27,7 @@ pub async fn run(command: LimitCommand) -> Result<(), Failure> {
 }
 
 #[derive(Debug, Args)]
-pub struct Set {
+pub(crate) struct Set {
     /// The limit's name, which refusals and metrics show
     name: String,
     /// Cover the topics whose names start with this; repeat it, or separate several with commas
@@ -65,7 +65,7 @@ impl Set {
 }
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
@@ -94,7 +94,7 @@ impl List {
 }
 
 #[derive(Debug, Args)]
-pub struct Delete {
+pub(crate) struct Delete {
     /// The limit's name
     name: String,
     #[command(flatten)]

@@ -10,13 +10,13 @@ use thalweg_admin::failure::Failure;
 use crate::shared::help;
 
 #[derive(Debug, Args)]
-pub struct Man {
+pub(crate) struct Man {
     /// Where to write the pages, such as ~/.local/share/man/man1; created if missing
     directory: PathBuf,
 }
 
 impl Man {
-    pub fn run(self, command: clap::Command) -> Result<(), Failure> {
+    pub(crate) fn run(self, command: clap::Command) -> Result<(), Failure> {
         let mut command = command.disable_help_subcommand(true);
         command.build();
         fs::create_dir_all(&self.directory)

@@ -10,7 +10,7 @@ use thalweg_node::process::{logging, stdio};
 use thalweg_node::startup::{self, SCHEMA_REGISTRY_LINE};
 
 #[derive(clap::Args)]
-pub struct StartArguments {
+pub(crate) struct StartArguments {
     /// A TOML file (see --print-config), or Kafka's server.properties
     #[arg(long, env = "THALWEG_CONFIG")]
     config: Option<PathBuf>,
@@ -25,7 +25,7 @@ pub struct StartArguments {
 }
 
 /// `ignored_variables` is a warning for the log.
-pub fn run(arguments: StartArguments, ignored_variables: Option<String>) -> Result<()> {
+pub(crate) fn run(arguments: StartArguments, ignored_variables: Option<String>) -> Result<()> {
     if arguments.print_config {
         stdio::say(&config::commented_defaults());
         return Ok(());

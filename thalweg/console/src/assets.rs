@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::error::{ApiError, Result};
 
-pub fn serve(path: &str) -> Result<Response> {
+pub(crate) fn serve(path: &str) -> Result<Response> {
     let name = path.strip_prefix("/assets/").unwrap_or("index.html");
     let file = FILES.iter().find(|(known, _)| *known == name);
     let (_, text) = file.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "no such file"))?;

@@ -23,7 +23,7 @@ use super::guard;
 use super::schemas::Schemas;
 use super::sessions::Link;
 
-pub struct Call {
+pub(crate) struct Call {
     pub link: Link,
     pub parameters: Parameters,
     /// Connection flags; the value of a switch is empty.
@@ -33,50 +33,50 @@ pub struct Call {
 }
 
 #[derive(Default, Serialize)]
-pub struct Reply {
+pub(crate) struct Reply {
     pub data: Value,
     pub command: Option<String>,
     pub notes: Vec<String>,
 }
 
 /// From the query of a GET or the body of a POST. Reading one removes it.
-pub struct Parameters(Map<String, Value>);
+pub(crate) struct Parameters(Map<String, Value>);
 
 impl Call {
     /// `verb` is a route's path, such as `topic/list`.
-    pub fn command(&self, verb: &'static str, operand: Option<&str>) -> CommandLine {
+    pub(crate) fn command(&self, verb: &'static str, operand: Option<&str>) -> CommandLine {
         CommandLine::new(verb, operand, &self.flags)
     }
 
     /// For a command that uses the schema registry.
-    pub fn schema_command(&self, verb: &'static str, operand: Option<&str>) -> CommandLine {
+    pub(crate) fn schema_command(&self, verb: &'static str, operand: Option<&str>) -> CommandLine {
         let mut line = self.command(verb, operand);
         line.option("--schema-registry", self.schemas.url());
         line
     }
 
-    pub fn admin(&self) -> Admin {
+    pub(crate) fn admin(&self) -> Admin {
         self.link.client.admin()
     }
 
     /// Adds the connection flags to the commands that a message suggests.
-    pub fn complete(&self, message: &str) -> String {
+    pub(crate) fn complete(&self, message: &str) -> String {
         self.commands().complete(message)
     }
 
-    pub fn commands(&self) -> Commands {
+    pub(crate) fn commands(&self) -> Commands {
         self.command("", None).into_commands()
     }
 }
 
 /// Parameters that have arrived and are not parsed yet.
-pub enum Input {
+pub(crate) enum Input {
     Query(Uri),
     Body(Bytes),
 }
 
 impl Input {
-    pub async fn read(request: Request, bytes_max: usize) -> Result<Input> {
+    pub(crate) async fn read(request: Request, bytes_max: usize) -> Result<Input> {
         if request.method() == Method::GET {
             return Ok(Input::Query(request.uri().clone()));
         }
@@ -91,7 +91,7 @@ impl Input {
     }
 
     /// `items_max` bounds the memory: a parsed item can be a hundred times as large as its text.
-    pub fn parse(self, items_max: usize) -> Result<Parameters> {
+    pub(crate) fn parse(self, items_max: usize) -> Result<Parameters> {
         let body = match self {
             Input::Body(body) => body,
             Input::Query(uri) => return parse_query(uri.query().unwrap_or_default()),
@@ -145,29 +145,29 @@ fn item_count(json: &[u8]) -> usize {
 }
 
 impl Parameters {
-    pub fn value(&mut self, name: &str) -> Value {
+    pub(crate) fn value(&mut self, name: &str) -> Value {
         self.0.remove(name).unwrap_or_default()
     }
 
-    pub fn text(&mut self, name: &str) -> Result<Option<String>> {
+    pub(crate) fn text(&mut self, name: &str) -> Result<Option<String>> {
         Some(self.value(name)).filter(|value| !value.is_null()).map(|value| scalar(name, value)).transpose()
     }
 
-    pub fn required(&mut self, name: &str) -> Result<String> {
+    pub(crate) fn required(&mut self, name: &str) -> Result<String> {
         self.text(name)?.ok_or_else(|| ApiError::invalid(format!("the parameter {name} is missing")))
     }
 
-    pub fn parsed<T: FromStr<Err: Display>>(&mut self, name: &str) -> Result<Option<T>> {
+    pub(crate) fn parsed<T: FromStr<Err: Display>>(&mut self, name: &str) -> Result<Option<T>> {
         let parsed = self.text(name)?.map(|text| text.parse::<T>()).transpose();
         parsed.map_err(|error| ApiError::invalid(format!("{name}: {error}")))
     }
 
-    pub fn switch(&mut self, name: &str) -> Result<bool> {
+    pub(crate) fn switch(&mut self, name: &str) -> Result<bool> {
         Ok(self.parsed(name)?.unwrap_or(false))
     }
 
     /// An array, or a single value.
-    pub fn list(&mut self, name: &str) -> Result<Vec<String>> {
+    pub(crate) fn list(&mut self, name: &str) -> Result<Vec<String>> {
         match self.value(name) {
             Value::Null => Ok(Vec::new()),
             Value::Array(items) => items.into_iter().map(|item| scalar(name, item)).collect(),
@@ -176,14 +176,14 @@ impl Parameters {
     }
 
     /// Reads `dry_run` and calls [`Parameters::finish`].
-    pub fn finish_with_dry_run(&mut self) -> Result<bool> {
+    pub(crate) fn finish_with_dry_run(&mut self) -> Result<bool> {
         let is_dry_run = self.switch("dry_run")?;
         self.finish().map(|()| is_dry_run)
     }
 
     /// # Errors
     /// A parameter was not read. Call this before any change: a misspelled `dry_run` must not be ignored.
-    pub fn finish(&self) -> Result<()> {
+    pub(crate) fn finish(&self) -> Result<()> {
         self.0.keys().next().map_or(Ok(()), |name| Err(ApiError::invalid(format!("unknown parameter {name:.64}"))))
     }
 }

@@ -12,7 +12,7 @@ use thalweg_common::text::shell_word;
 use super::call::Reply;
 
 /// A command line in which no value can be mistaken for a flag.
-pub struct CommandLine {
+pub(crate) struct CommandLine {
     verb: &'static str,
     /// All operands, quoted for a shell.
     operand: Option<String>,
@@ -26,7 +26,7 @@ pub struct CommandLine {
 
 impl CommandLine {
     /// `verb` is a route's path, such as `topic/list`. In `connection`, the value of a switch is empty.
-    pub fn new(verb: &'static str, operand: Option<&str>, connection: &[(&str, String)]) -> CommandLine {
+    pub(crate) fn new(verb: &'static str, operand: Option<&str>, connection: &[(&str, String)]) -> CommandLine {
         let mut line = CommandLine {
             verb,
             operand: operand.map(shell_word),
@@ -41,19 +41,19 @@ impl CommandLine {
     }
 
     /// Adds an operand after those that the line has.
-    pub fn operand(&mut self, text: &str) {
+    pub(crate) fn operand(&mut self, text: &str) {
         let before = self.operand.take().map(|words| words + " ").unwrap_or_default();
         self.operand = Some(before + &shell_word(text));
         self.is_operand_last |= text.starts_with('-');
     }
 
     /// Formats other commands with the options of this one.
-    pub fn into_commands(self) -> Commands {
+    pub(crate) fn into_commands(self) -> Commands {
         Commands::new(self.options)
     }
 
     /// Repeats the flag for each value.
-    pub fn option(&mut self, flag: &str, values: impl IntoIterator<Item = impl Display>) {
+    pub(crate) fn option(&mut self, flag: &str, values: impl IntoIterator<Item = impl Display>) {
         for value in values.into_iter().map(|value| value.to_string()) {
             self.options += &match value.starts_with('-') {
                 true => format!(" {}", shell_word(&format!("{flag}={value}"))),
@@ -62,19 +62,19 @@ impl CommandLine {
         }
     }
 
-    pub fn switch(&mut self, flag: &str, is_set: bool) {
+    pub(crate) fn switch(&mut self, flag: &str, is_set: bool) {
         if is_set {
             self.options += &format!(" {flag}");
         }
     }
 
     /// Gives the command this text as its standard input.
-    pub fn input(&mut self, text: &str) {
+    pub(crate) fn input(&mut self, text: &str) {
         self.pipe = format!("printf %s {} | ", shell_word(text));
     }
 
     /// Quoted for a shell.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let (pipe, verb, options) = (&self.pipe, self.verb.replace('/', " "), &self.options);
         match &self.operand {
             Some(operand) if self.is_operand_last => format!("{pipe}thalweg {verb}{options} -- {operand}"),
@@ -83,21 +83,21 @@ impl CommandLine {
         }
     }
 
-    pub fn reply(&self, data: Value, notes: Notes) -> Reply {
+    pub(crate) fn reply(&self, data: Value, notes: Notes) -> Reply {
         Reply { data, command: Some(self.text()), notes }
     }
 
-    pub fn reply_list(&self, reports: impl Iterator<Item = impl Serialize>, notes: Notes) -> Reply {
+    pub(crate) fn reply_list(&self, reports: impl Iterator<Item = impl Serialize>, notes: Notes) -> Reply {
         self.reply(reports.map(|report| json!(report)).collect(), notes)
     }
 
     /// The reply to the dry run of a change that may delete records.
-    pub fn reply_losses(&self, losses: &[LossView], notes: Notes) -> Reply {
+    pub(crate) fn reply_losses(&self, losses: &[LossView], notes: Notes) -> Reply {
         self.reply_list(losses.iter(), [descriptions(losses), notes].concat())
     }
 
     /// The reply to a dry run that only checks the parameters.
-    pub fn reply_empty(&self) -> Reply {
+    pub(crate) fn reply_empty(&self) -> Reply {
         self.reply(Value::Null, Notes::new())
     }
 }

@@ -8,7 +8,7 @@ use thalweg_admin::failure::{Failure, FailureKind, is_denial};
 use thalweg_client::{ClientError, ErrorCode};
 use thalweg_schema_registry::client::Error as RegistryError;
 
-pub type Result<T> = std::result::Result<T, ApiError>;
+pub(crate) type Result<T> = std::result::Result<T, ApiError>;
 
 #[derive(Debug)]
 pub struct ApiError {

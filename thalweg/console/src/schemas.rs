@@ -19,7 +19,7 @@ pub struct OutsideRegistry {
 }
 
 /// Sends no request by itself, so the node's registry stays unloaded until a call needs a schema.
-pub struct Schemas {
+pub(crate) struct Schemas {
     pub settings: Arc<Settings>,
     pub user: Option<String>,
     /// `None` without an access token.
@@ -30,13 +30,13 @@ pub struct Schemas {
 impl Schemas {
     /// # Errors
     /// The user may not read `subject`. An outside registry does not know the user, so the console must check.
-    pub fn client_for(&self, subject: &str) -> Result<Client> {
+    pub(crate) fn client_for(&self, subject: &str) -> Result<Client> {
         self.client_to(Operation::Read, subject)
     }
 
     /// # Errors
     /// The user may not register, or the registry is an outside one, whose login the operator gave only for reading.
-    pub fn client_to_register(&self, subject: &str) -> Result<Client> {
+    pub(crate) fn client_to_register(&self, subject: &str) -> Result<Client> {
         if self.settings.outside_registry.is_some() {
             return Err(ApiError::invalid(
                 "the console only reads an outside schema registry; register the schema there, with your own login",
@@ -54,13 +54,13 @@ impl Schemas {
     }
 
     /// The client, and a test of whether the user may read a subject.
-    pub fn client_with_filter(&self) -> Result<(Client, impl Fn(&str) -> bool + use<>)> {
+    pub(crate) fn client_with_filter(&self) -> Result<(Client, impl Fn(&str) -> bool + use<>)> {
         let (client, caller) = self.open()?;
         Ok((client, move |subject: &str| caller.allows(Operation::Read, Some(subject))))
     }
 
     /// Kept with `link`, which belongs to one user. Without a login, users differ only by their address.
-    pub fn resolver(&self, link: &mut Link) -> Result<Arc<Resolver>> {
+    pub(crate) fn resolver(&self, link: &mut Link) -> Result<Arc<Resolver>> {
         if let Some((_, resolver)) = link.resolver.as_ref().filter(|(peer, _)| *peer == self.peer) {
             return Ok(Arc::clone(resolver));
         }
@@ -74,7 +74,7 @@ impl Schemas {
     }
 
     /// For the equivalent commands. `None` for the node's own registry.
-    pub fn url(&self) -> Option<&str> {
+    pub(crate) fn url(&self) -> Option<&str> {
         self.settings.outside_registry.as_ref().map(|outside| outside.url.as_str())
     }
 

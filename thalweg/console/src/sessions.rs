@@ -11,10 +11,10 @@ use thalweg_schema_registry::client::Resolver;
 use super::upstream::Login;
 
 /// 256 random bits, or an access token. A console without a login uses the default.
-pub type Token = String;
+pub(crate) type Token = String;
 
 #[derive(Default)]
-pub struct Sessions {
+pub(crate) struct Sessions {
     /// The keyed hash keeps the time of a lookup from revealing a token's prefix.
     sessions: HashMap<Token, Session>,
     /// The sessions of Basic authentication, whose tokens are never sent to a client.
@@ -26,7 +26,7 @@ pub struct Sessions {
 }
 
 #[derive(PartialEq, Eq, Hash)]
-pub struct Credentials {
+pub(crate) struct Credentials {
     pub user: String,
     pub password: String,
 }
@@ -38,7 +38,7 @@ struct Session {
 }
 
 /// Connections that serve one HTTP request at a time, so that a slow request does not delay another.
-pub struct Link {
+pub(crate) struct Link {
     pub client: Client,
     /// Kept so that a live tail does not log in for each poll. The first reads only committed records.
     pub consumers: Option<[Consumer; 2]>,
@@ -48,27 +48,27 @@ pub struct Link {
 }
 
 impl Link {
-    pub fn new(client: Client) -> Link {
+    pub(crate) fn new(client: Client) -> Link {
         Link { client, consumers: None, resolver: None, opened: Instant::now() }
     }
 }
 
 impl Sessions {
     /// The login counts until the result is dropped. `None` if `peer` has too many, which would fill the queue for others.
-    pub fn begin_login(&mut self, peer: IpAddr) -> Option<Arc<()>> {
+    pub(crate) fn begin_login(&mut self, peer: IpAddr) -> Option<Arc<()>> {
         self.attempts.retain(|_, attempt| Arc::strong_count(attempt) > 1);
         let attempt = self.attempts.entry(peer).or_default();
         (Arc::strong_count(attempt) <= LOGINS_PER_ADDRESS_MAX).then(|| Arc::clone(attempt))
     }
 
-    pub fn start(&mut self, login: Login, now: Instant) -> Token {
+    pub(crate) fn start(&mut self, login: Login, now: Instant) -> Token {
         let token = format!("{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>());
         self.insert(token.clone(), login, now);
         token
     }
 
     /// Notes a request with an access token that was just checked. Returns whether that starts a session.
-    pub fn visit(&mut self, token: &str, login: &Login, now: Instant) -> bool {
+    pub(crate) fn visit(&mut self, token: &str, login: &Login, now: Instant) -> bool {
         let Some(session) = self.sessions.get_mut(token) else {
             self.insert(token.to_owned(), login.clone(), now);
             return true;
@@ -94,7 +94,7 @@ impl Sessions {
     }
 
     /// Ends the session if its user's password has changed. Finds no access token, since that needs a check at each request.
-    pub fn find(&mut self, token: &str, now: Instant) -> Option<Login> {
+    pub(crate) fn find(&mut self, token: &str, now: Instant) -> Option<Login> {
         self.expire(now);
         if !(self.sessions.get(token).filter(|session| session.login.groups.is_none())?.login.is_current)() {
             self.end(token);
@@ -104,34 +104,34 @@ impl Sessions {
         Some(session.login.clone())
     }
 
-    pub fn remember_password(&mut self, credentials: Credentials, token: Token) {
+    pub(crate) fn remember_password(&mut self, credentials: Credentials, token: Token) {
         self.by_password.insert(credentials, token);
     }
 
-    pub fn find_by_password(&mut self, credentials: &Credentials, now: Instant) -> Option<(Token, Login)> {
+    pub(crate) fn find_by_password(&mut self, credentials: &Credentials, now: Instant) -> Option<(Token, Login)> {
         let token = self.by_password.get(credentials)?.clone();
         self.find(&token, now).map(|login| (token, login))
     }
 
-    pub fn end(&mut self, token: &str) {
+    pub(crate) fn end(&mut self, token: &str) {
         self.sessions.remove(token);
         self.by_password.retain(|_, owner| owner != token);
         self.idle.retain(|(owner, _)| owner != token);
     }
 
-    pub fn take_link(&mut self, token: &str) -> Option<Link> {
+    pub(crate) fn take_link(&mut self, token: &str) -> Option<Link> {
         let position = self.idle.iter().rposition(|(owner, _)| owner == token)?;
         self.idle.remove(position).map(|(_, link)| link)
     }
 
-    pub fn return_link(&mut self, token: Token, link: Link) {
+    pub(crate) fn return_link(&mut self, token: Token, link: Link) {
         self.idle.push_back((token, link));
         if self.idle.len() > IDLE_LINKS_MAX {
             self.idle.pop_front();
         }
     }
 
-    pub fn expire(&mut self, now: Instant) {
+    pub(crate) fn expire(&mut self, now: Instant) {
         self.sessions.retain(|_, session| now - session.used < IDLE_MAX && now - session.started < AGE_MAX);
         self.by_password.retain(|_, token| self.sessions.contains_key(token));
         self.idle.retain(|(_, link)| now - link.opened < LINK_AGE_MAX);
@@ -145,7 +145,7 @@ const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
 const AGE_MAX: Duration = Duration::from_secs(12 * 3_600);
 const IDLE_LINKS_MAX: usize = 16;
 /// A new link logs in again, which also checks the password at the other brokers.
-pub const LINK_AGE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const LINK_AGE_MAX: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {

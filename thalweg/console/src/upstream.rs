@@ -19,7 +19,7 @@ use thalweg_world::net::own_address;
 use super::Settings;
 use super::error::{ApiError, Result};
 
-pub enum Upstream {
+pub(crate) enum Upstream {
     Own(OwnListener),
     /// On a node without a broker: the endpoints of each live broker.
     Registered(Box<dyn Fn() -> Vec<Vec<Endpoint>> + Send + Sync>),
@@ -27,7 +27,7 @@ pub enum Upstream {
     NoLogin,
 }
 
-pub struct OwnListener {
+pub(crate) struct OwnListener {
     services: Arc<Services>,
     tokens: Box<TokenGate>,
     bound: SocketAddr,
@@ -39,7 +39,7 @@ pub struct OwnListener {
 
 /// A user whose password or access token a broker has accepted.
 #[derive(Clone)]
-pub struct Login {
+pub(crate) struct Login {
     pub user: String,
     /// `None` after a login by password.
     pub groups: Option<Groups>,
@@ -52,7 +52,7 @@ pub struct Login {
 impl Upstream {
     /// # Errors
     /// The settings name a listener or a CA that does not exist.
-    pub fn of_broker(settings: &Settings, broker: &Broker) -> anyhow::Result<Upstream> {
+    pub(crate) fn of_broker(settings: &Settings, broker: &Broker) -> anyhow::Result<Upstream> {
         let services = broker.services();
         let properties = &services.config.properties;
         let listeners = || services.config.listeners.iter().zip(broker.local_addrs());
@@ -86,7 +86,7 @@ impl Upstream {
         }))
     }
 
-    pub fn of_coordinator(coordinator: &Coordinator) -> Upstream {
+    pub(crate) fn of_coordinator(coordinator: &Coordinator) -> Upstream {
         let shared = Arc::downgrade(coordinator.shared());
         Upstream::Registered(Box::new(move || {
             let Some(shared) = shared.upgrade() else { return Vec::new() };
@@ -96,11 +96,11 @@ impl Upstream {
         }))
     }
 
-    pub fn needs_login(&self) -> bool {
+    pub(crate) fn needs_login(&self) -> bool {
         self.own().is_some_and(|own| own.has_sasl)
     }
 
-    pub fn takes_tokens(&self) -> bool {
+    pub(crate) fn takes_tokens(&self) -> bool {
         self.own().is_some_and(|own| own.tokens.is_offered())
     }
 
@@ -108,7 +108,7 @@ impl Upstream {
     ///
     /// # Errors
     /// The broker cannot judge the token now.
-    pub async fn log_in_with_token(&self, peer: SocketAddr, token: &str) -> Result<Option<Login>> {
+    pub(crate) async fn log_in_with_token(&self, peer: SocketAddr, token: &str) -> Result<Option<Login>> {
         let Some(OwnListener { tokens, .. }) = self.own() else { return Ok(None) };
         let Some((user, groups)) = tokens.log_in("console", peer, token).await else {
             let message = "this node has no keys of the identity provider; see `thalweg cluster health`";
@@ -119,7 +119,7 @@ impl Upstream {
         Ok(Some(Login { user, groups: Some(groups), mechanism, security, is_current: Arc::new(|| true) }))
     }
 
-    pub async fn log_in(&self, user: &str, password: &str) -> Result<(Login, Client)> {
+    pub(crate) async fn log_in(&self, user: &str, password: &str) -> Result<(Login, Client)> {
         match self.try_mechanisms(user, password).await? {
             // The password changed meanwhile, and the broker may have checked either one.
             (login, _) if !(login.is_current)() => self.try_mechanisms(user, password).await,
@@ -156,7 +156,7 @@ impl Upstream {
         })
     }
 
-    pub async fn connect(&self, login: Option<&Login>) -> Result<Client> {
+    pub(crate) async fn connect(&self, login: Option<&Login>) -> Result<Client> {
         let security = login.map_or_else(|| self.transport(), |login| Ok(login.security.clone()))?;
         let client = self.dial(&self.addresses()?, security).await.map_err(|error| self.explain(error))?;
         // Without a broker, `check_peer` cannot read the ACLs.
@@ -172,7 +172,7 @@ impl Upstream {
 
     /// # Errors
     /// The user would gain rights, because brokers see this node's address and not `peer`.
-    pub fn check_peer(&self, login: Option<&Login>, peer: IpAddr) -> Result<()> {
+    pub(crate) fn check_peer(&self, login: Option<&Login>, peer: IpAddr) -> Result<()> {
         let principal = format!("User:{}", login.map_or("ANONYMOUS", |login| &login.user));
         let groups = login.and_then(|login| login.groups.clone()).unwrap_or_default();
         if self.own().is_some_and(|own| own.services.proxy_would_widen_access(&principal, &groups, peer)) {
@@ -184,7 +184,7 @@ impl Upstream {
     }
 
     /// The flags with which a command reaches the same listener. `host` is the browser's name for this machine.
-    pub fn flags(&self, login: Option<&Login>, host: &str) -> Result<Vec<(&'static str, String)>> {
+    pub(crate) fn flags(&self, login: Option<&Login>, host: &str) -> Result<Vec<(&'static str, String)>> {
         let Some(own) = self.own() else { return Ok(vec![("-b", self.addresses()?)]) };
         let address = match &own.advertised {
             Some(advertised) => advertised.to_string(),
@@ -209,7 +209,7 @@ impl Upstream {
 
     /// # Errors
     /// This node has no listener that the console may use.
-    pub fn addresses(&self) -> Result<String> {
+    pub(crate) fn addresses(&self) -> Result<String> {
         let brokers = match self {
             Upstream::NoLogin => return Err(ApiError::unavailable(NO_LOGIN)),
             // The certificate lists the advertised name.
@@ -264,7 +264,7 @@ impl Upstream {
     }
 }
 
-pub const CLIENT_ID: &str = "thalweg-console";
+pub(crate) const CLIENT_ID: &str = "thalweg-console";
 const NO_LOGIN: &str = "the console logs in by password or access token; add a SASL listener with SCRAM, or name one with --console-listener";
 const USE_BROKER: &str = "this node is only a coordinator and cannot log in, so open the console of a broker";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

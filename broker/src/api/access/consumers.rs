@@ -58,7 +58,7 @@ impl Guarded for ConsumerGroupDescribeRequest {
 
 impl Access<'_> {
     /// Removes the moves of topics that the caller may not describe.
-    pub fn filter_group_plan(&self, plan: &mut GroupPlan) {
+    pub(crate) fn filter_group_plan(&self, plan: &mut GroupPlan) {
         let describe = self.to(Action::Api(Api::Metadata));
         plan.moves.retain(|planned| describe.allows(Topic, &planned.topic));
     }

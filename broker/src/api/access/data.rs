@@ -31,7 +31,7 @@ impl Access<'_> {
     }
 
     /// The error for every partition of a request with a transactional batch whose transactional id is denied.
-    pub fn transaction_denial(&self, request: &ProduceRequest) -> Option<ErrorCode> {
+    pub(crate) fn transaction_denial(&self, request: &ProduceRequest) -> Option<ErrorCode> {
         let id = request.transactional_id.as_ref()?;
         let mut batches =
             request.topic_data.iter().flat_map(|topic| &topic.partition_data).flat_map(|data| &data.records);
@@ -40,7 +40,7 @@ impl Access<'_> {
         if is_transactional { self.denial(TransactionalId, id) } else { None }
     }
 
-    pub fn fetch_denial(&self, topic: &TopicKey) -> Option<ErrorCode> {
+    pub(crate) fn fetch_denial(&self, topic: &TopicKey) -> Option<ErrorCode> {
         match topic {
             TopicKey::Name(name) => self.denial(Topic, name.as_str()),
             TopicKey::Id(id) => match self.image.topic_by_id(*id) {
@@ -51,12 +51,12 @@ impl Access<'_> {
     }
 
     /// Whether Metadata may create this missing topic.
-    pub fn may_create(&self, name: &str) -> bool {
+    pub(crate) fn may_create(&self, name: &str) -> bool {
         self.allows(Topic, name) && self.to(Action::AutoCreateTopic).denial(Topic, name).is_none()
     }
 
     /// The result for a denied topic. It repeats only what the request said, so it is the same for a missing topic.
-    pub fn metadata_denial(&self, topic: &MetadataRequestTopic) -> Option<MetadataResponseTopic> {
+    pub(crate) fn metadata_denial(&self, topic: &MetadataRequestTopic) -> Option<MetadataResponseTopic> {
         let name = topic.name.as_ref().filter(|_| topic.topic_id.is_zero());
         let code = match name {
             None => self.fetch_denial(&TopicKey::Id(topic.topic_id))?,

@@ -14,7 +14,7 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
 /// A request type cannot have a handler without this trait.
-pub trait Guarded: Request {
+pub(crate) trait Guarded: Request {
     /// Removes the parts of the request that are denied.
     fn admit(&mut self, access: &Access<'_>) -> Admission<Self::Response>;
 
@@ -23,17 +23,17 @@ pub trait Guarded: Request {
 }
 
 /// `Break` holds the whole response, and the handler does not run. `Continue` holds the results of the denied parts.
-pub type Admission<R> = ControlFlow<R, R>;
+pub(crate) type Admission<R> = ControlFlow<R, R>;
 
 /// An admitted request while its handler runs.
-pub struct Admitted<R: Request> {
+pub(crate) struct Admitted<R: Request> {
     /// `None` where nothing is authorized.
     denied: Option<R::Response>,
     is_audited: bool,
 }
 
 /// `Break` holds the response to a denied request.
-pub fn begin<R: Guarded + Audited>(
+pub(crate) fn begin<R: Guarded + Audited>(
     services: &Services,
     cx: &RequestContext,
     request: &mut R,
@@ -51,7 +51,7 @@ pub fn begin<R: Guarded + Audited>(
     Continue((is_audited || denied.is_some()).then(|| Box::new(Admitted { denied, is_audited })))
 }
 
-pub fn finish<R: Guarded + Audited>(
+pub(crate) fn finish<R: Guarded + Audited>(
     services: &Services,
     cx: &RequestContext,
     admitted: Option<Box<Admitted<R>>>,

@@ -10,22 +10,28 @@ use crate::machine::api::authorizer::{Groups, Query};
 
 /// An HTTP row of the permission table.
 #[derive(Clone, Copy, Debug)]
-pub struct HttpRoute(&'static Row);
+pub(crate) struct HttpRoute(&'static Row);
 
 impl HttpRoute {
     /// `None` for a path that the table does not list.
-    pub fn of(path: &str) -> Option<HttpRoute> {
+    pub(crate) fn of(path: &str) -> Option<HttpRoute> {
         let covers = |route: &str| route.strip_suffix('*').map_or(route == path, |prefix| path.starts_with(prefix));
         TABLE.iter().find(|row| matches!(row.action, Action::Http(route) if covers(route))).map(HttpRoute)
     }
 
-    pub fn is_public(self) -> bool {
+    pub(crate) fn is_public(self) -> bool {
         self.0.needs.is_empty()
     }
 
     /// # Errors
     /// The missing permission, in words for the client.
-    pub fn authorize(self, services: &Services, principal: &str, groups: &Groups, host: IpAddr) -> Result<(), String> {
+    pub(crate) fn authorize(
+        self,
+        services: &Services,
+        principal: &str,
+        groups: &Groups,
+        host: IpAddr,
+    ) -> Result<(), String> {
         let image = services.next_image();
         for &(resource_type, operation) in self.0.needs {
             let query = Query { principal, groups, host, operation, resource_type, name: CLUSTER_NAME };

@@ -84,7 +84,7 @@ impl Access<'_> {
     }
 
     /// Removes the topics that OffsetFetch would hide.
-    pub fn filter_group_report(&self, report: &mut GroupReport) {
+    pub(crate) fn filter_group_report(&self, report: &mut GroupReport) {
         let offsets = self.to(Action::Api(Api::OffsetFetch));
         report.progress.retain(|progress| offsets.allows(ResourceType::Topic, &progress.topic));
         for rebalance in &mut report.rebalances {

@@ -4,20 +4,20 @@
 //! parts before the handler runs. Produce, Fetch, Metadata and DescribeTopicPartitions use [`Access`] in their handlers.
 
 mod admin;
-pub mod audit;
+pub(crate) mod audit;
 mod configs;
 mod consumers;
 mod data;
 mod groups;
-pub mod guard;
-pub mod http;
+pub(crate) mod guard;
+pub(crate) mod http;
 mod inspect;
 mod proxy;
 mod quotas;
-pub mod schemas;
+pub(crate) mod schemas;
 mod shares;
 mod streams;
-pub mod table;
+pub(crate) mod table;
 mod transactions;
 
 use std::sync::Arc;
@@ -35,7 +35,7 @@ use crate::machine::api::authorizer::{Decision, Query};
 use crate::machine::image::Image;
 
 /// The caller's permissions for one action, as of one image.
-pub struct Access<'a> {
+pub(super) struct Access<'a> {
     services: &'a Services,
     cx: &'a RequestContext,
     caller: Arc<Caller>,
@@ -46,7 +46,7 @@ pub struct Access<'a> {
 
 impl<'a> Access<'a> {
     /// `None` if nothing is checked: the authorizer is off and the listener is PLAINTEXT.
-    pub fn of(services: &'a Services, cx: &'a RequestContext) -> Option<Access<'a>> {
+    pub(super) fn of(services: &'a Services, cx: &'a RequestContext) -> Option<Access<'a>> {
         let caller = cx.caller();
         (services.authorizer.is_enabled || caller.is_secured).then(|| Access {
             services,
@@ -58,18 +58,18 @@ impl<'a> Access<'a> {
     }
 
     /// The same caller's permissions for another action.
-    pub fn to(&self, action: Action) -> Access<'a> {
+    pub(super) fn to(&self, action: Action) -> Access<'a> {
         let (caller, image) = (Arc::clone(&self.caller), Guard::from_inner(Arc::clone(&self.image)));
         Access { services: self.services, cx: self.cx, caller, image, row: Row::of(action) }
     }
 
     /// For filtering listings: a denial is not audited.
-    pub fn allows(&self, resource_type: ResourceType, name: &str) -> bool {
+    pub(super) fn allows(&self, resource_type: ResourceType, name: &str) -> bool {
         self.decide(resource_type, name).is_allowed()
     }
 
     /// The error for a resource that the request names, if access is denied. The denial is audited.
-    pub fn denial(&self, resource_type: ResourceType, name: &str) -> Option<ErrorCode> {
+    pub(super) fn denial(&self, resource_type: ResourceType, name: &str) -> Option<ErrorCode> {
         let decision = self.decide(resource_type, name);
         if decision.is_allowed() {
             return None;
@@ -79,7 +79,7 @@ impl<'a> Access<'a> {
     }
 
     /// The error for a fetch in the name of `follower`. A certificate must be that broker's own.
-    pub fn replica_denial(services: &Services, cx: &RequestContext, follower: NodeId) -> Option<ErrorCode> {
+    pub(super) fn replica_denial(services: &Services, cx: &RequestContext, follower: NodeId) -> Option<ErrorCode> {
         if services.node_tls().is_none() {
             return Access::of(services, cx)?.follower_denial();
         }
@@ -97,7 +97,7 @@ impl<'a> Access<'a> {
 
     /// The error unless the caller counts as a broker. Where node identity is required, only a certificate counts and no ACL
     /// does. Elsewhere, the PLAINTEXT listener that brokers replicate over accepts every caller, unless the node admits no others.
-    pub fn follower_denial(&self) -> Option<ErrorCode> {
+    pub(super) fn follower_denial(&self) -> Option<ErrorCode> {
         if self.caller.broker.is_some() {
             return None;
         }
@@ -114,7 +114,7 @@ impl<'a> Access<'a> {
     }
 
     /// Clears the denied operations in a bit field of KIP-430, unless it says "not requested".
-    pub fn restrict(&self, field: &mut i32, resource_type: ResourceType, name: &str) {
+    pub(super) fn restrict(&self, field: &mut i32, resource_type: ResourceType, name: &str) {
         if *field == i32::MIN {
             return;
         }
@@ -132,7 +132,7 @@ impl<'a> Access<'a> {
         self.denial(ResourceType::Cluster, CLUSTER_NAME)
     }
 
-    pub fn allows_any(&self, resource_type: ResourceType) -> bool {
+    pub(super) fn allows_any(&self, resource_type: ResourceType) -> bool {
         self.allows(resource_type, WILDCARD)
             || self.operation(resource_type).is_some_and(|operation| {
                 self.services.authorizer.allows_any(&self.image, self.query(operation, resource_type, WILDCARD))

@@ -34,7 +34,7 @@ guard_whole! {
 
 impl Access<'_> {
     /// A broker needs a follower's permission, not an ACL, to write to a dead-letter topic.
-    pub fn produce_denial(&self, topic: &str) -> Option<ErrorCode> {
+    pub(crate) fn produce_denial(&self, topic: &str) -> Option<ErrorCode> {
         if self.cx.client_id() == peers::CLIENT_ID
             && dead_letter_topic::is_enabled(&self.image, topic)
             && self.follower_denial().is_none()

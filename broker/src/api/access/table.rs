@@ -7,7 +7,7 @@ use thalweg_model::acl::ResourceType::{self, Cluster, Group, Topic, Transactiona
 use thalweg_wire::Api;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub(crate) enum Action {
     Api(Api),
     /// A missing topic that the broker would create for Metadata or for a streams group.
     AutoCreateTopic,
@@ -29,7 +29,7 @@ pub enum Action {
 }
 
 #[derive(Debug)]
-pub struct Row {
+pub(crate) struct Row {
     pub action: Action,
     /// The operation needed on each resource of the type that the request names.
     pub needs: &'static [(ResourceType, Operation)],
@@ -56,12 +56,12 @@ const fn row(action: Action, needs: &'static [(ResourceType, Operation)]) -> Row
 /// Declares the rows as a list and as a match, so that an API without a row does not compile.
 macro_rules! table {
     ($($action:ident $(($($detail:tt)+))? => [$($need:expr),*] $(.$modifier:ident($($operation:expr)?))?;)+) => {
-        pub static TABLE: &[Row] = &[
+        pub(crate) static TABLE: &[Row] = &[
             $(row(Action::$action $(($($detail)+))?, &[$($need),*]) $(.$modifier($($operation)?))?,)+
         ];
 
         impl Row {
-            pub fn of(action: Action) -> Option<&'static Row> {
+            pub(crate) fn of(action: Action) -> Option<&'static Row> {
                 match action {
                     $(Action::$action $(($($detail)+))? => {
                         const ROW: Row = row(Action::$action $(($($detail)+))?, &[$($need),*]) $(.$modifier($($operation)?))?;

@@ -13,7 +13,7 @@ use crate::config::connections::{ADDRESS_QUOTA as KEY, ADDRESS_RATE, address_in,
 use crate::machine::image::{ConfigScope, Image};
 
 /// Without an `address`, changes the default.
-pub fn change(address: Option<&str>, ops: &[OpData]) -> Result<Option<v1::ConfigChange>, String> {
+pub(super) fn change(address: Option<&str>, ops: &[OpData]) -> Result<Option<v1::ConfigChange>, String> {
     let key = address.map(parse_address).transpose()?.map_or(ADDRESS_RATE.to_owned(), address_key);
     let is_valid = |value: f64| (1.0..=f64::from(i32::MAX)).contains(&value) && value.fract() == 0.0;
     let (op, value) = match ops {
@@ -26,7 +26,11 @@ pub fn change(address: Option<&str>, ops: &[OpData]) -> Result<Option<v1::Config
 }
 
 /// Makes all changes or none.
-pub async fn store(services: &Services, changes: Vec<v1::ConfigChange>, validate_only: bool) -> Result<(), Refusal> {
+pub(super) async fn store(
+    services: &Services,
+    changes: Vec<v1::ConfigChange>,
+    validate_only: bool,
+) -> Result<(), Refusal> {
     if changes.is_empty() {
         return Ok(());
     }
@@ -39,7 +43,7 @@ pub async fn store(services: &Services, changes: Vec<v1::ConfigChange>, validate
     altered.iter().try_for_each(|resource| admin_calls::refused(resource.error.as_ref()))
 }
 
-pub fn entries(image: &Image) -> impl Iterator<Item = EntryData> {
+pub(super) fn entries(image: &Image) -> impl Iterator<Item = EntryData> {
     image.overrides(&ConfigScope::BrokerDefault).iter().filter_map(|(key, value)| {
         let address = if key == ADDRESS_RATE { None } else { Some(address_in(key)?) };
         let values = vec![ValueData { key: KEY.to_owned(), value: value.parse().ok()? }];
@@ -47,4 +51,4 @@ pub fn entries(image: &Image) -> impl Iterator<Item = EntryData> {
     })
 }
 
-pub const IP: &str = "ip";
+pub(super) const IP: &str = "ip";

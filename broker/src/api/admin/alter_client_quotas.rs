@@ -24,7 +24,7 @@ struct Changes {
     of_address: Option<v1::ConfigChange>,
 }
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     _: &RequestContext,
     request: AlterClientQuotasRequest,

@@ -23,7 +23,11 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::api::offsets_topic::READ_ONLY;
 
-pub async fn handle(services: &Services, _: &RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
+pub(crate) async fn handle(
+    services: &Services,
+    _: &RequestContext,
+    request: AlterConfigsRequest,
+) -> AlterConfigsResponse {
     let named = request.resources.into_iter().map(|one| ((one.resource_type, one.resource_name.clone()), one));
     let outcomes = alter(services, named.collect(), |one| replacement(services, one), request.validate_only).await;
     let responses = outcomes.into_iter().map(|outcome| AlterConfigsResourceResponse {

@@ -17,7 +17,7 @@ use thalweg_wire::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResp
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     _: &RequestContext,
     request: AlterReplicaLogDirsRequest,

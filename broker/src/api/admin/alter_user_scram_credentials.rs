@@ -19,7 +19,7 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::config::keys;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     _: &RequestContext,
     request: AlterUserScramCredentialsRequest,

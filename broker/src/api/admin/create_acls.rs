@@ -11,7 +11,7 @@ use crate::api::group_gateway::code_and_message;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
-pub async fn handle(services: &Services, _: &RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
+pub(crate) async fn handle(services: &Services, _: &RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
     let acls = request.creations.iter().map(acl_records::record).collect();
     let results = alter(services, Change::CreateAcls(v1::CreateAcls { acls })).await;
     let results = results.iter().map(|result| {

@@ -18,7 +18,7 @@ use crate::api::services::Services;
 use crate::machine::api::offsets_topic;
 use crate::machine::image::Image;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     _: &RequestContext,
     request: CreatePartitionsRequest,

@@ -26,7 +26,11 @@ use crate::cluster::rpc::kafka_code;
 use crate::machine::api::offsets_topic::{self, READ_ONLY};
 use crate::machine::image::{ConfigScope, Image};
 
-pub async fn handle(services: &Services, _: &RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
+pub(crate) async fn handle(
+    services: &Services,
+    _: &RequestContext,
+    request: CreateTopicsRequest,
+) -> CreateTopicsResponse {
     respond(services, request).await
 }
 

@@ -12,7 +12,7 @@ use crate::api::group_gateway::code_and_message;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
-pub async fn handle(services: &Services, _: &RequestContext, request: DeleteAclsRequest) -> DeleteAclsResponse {
+pub(crate) async fn handle(services: &Services, _: &RequestContext, request: DeleteAclsRequest) -> DeleteAclsResponse {
     let filters = request.filters.iter().map(acl_records::filter).collect();
     let results = alter(services, Change::DeleteAcls(v1::DeleteAcls { filters })).await;
     let results = results.iter().map(|result| {

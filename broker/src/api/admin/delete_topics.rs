@@ -19,7 +19,11 @@ use crate::cluster::rpc::kafka_code;
 use crate::config::keys;
 use crate::machine::api::offsets_topic::{self, NAME, READ_ONLY};
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+pub(crate) async fn handle(
+    services: &Services,
+    cx: &RequestContext,
+    request: DeleteTopicsRequest,
+) -> DeleteTopicsResponse {
     let asked: Vec<DeleteTopicState> = if cx.version() >= ID_VERSION_MIN {
         request.topics
     } else {

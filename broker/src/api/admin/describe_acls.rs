@@ -10,7 +10,11 @@ use super::security_calls::require_authorizer;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
-pub async fn handle(services: &Services, _: &RequestContext, request: DescribeAclsRequest) -> DescribeAclsResponse {
+pub(crate) async fn handle(
+    services: &Services,
+    _: &RequestContext,
+    request: DescribeAclsRequest,
+) -> DescribeAclsResponse {
     match describe(services, request) {
         Ok(resources) => DescribeAclsResponse { resources, ..Default::default() },
         Err(Refusal { code, message }) => {

@@ -11,7 +11,7 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::config::connections::parse_address;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     _: &RequestContext,
     mut request: DescribeClientQuotasRequest,

@@ -11,7 +11,7 @@ use crate::api::authorized_operations::{CLUSTER_OPERATIONS, if_requested};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: DescribeClusterRequest,

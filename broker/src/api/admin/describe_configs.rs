@@ -30,7 +30,7 @@ use crate::config::properties::{self, PROPERTIES, Properties, Property, Scope};
 use crate::config::{connections, groups, keys};
 use crate::machine::image::{ConfigScope, Image, is_founding_default};
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: DescribeConfigsRequest,

@@ -14,7 +14,11 @@ use crate::api::admin_calls;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
-pub async fn handle(services: &Services, _: &RequestContext, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
+pub(crate) async fn handle(
+    services: &Services,
+    _: &RequestContext,
+    request: DescribeQuorumRequest,
+) -> DescribeQuorumResponse {
     match admin_calls::describe_coordinators(services).await {
         Ok(known) => answer(&known, &request.topics),
         Err(Refusal { code, message }) => {

@@ -19,7 +19,7 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::image::{Image, PartitionImage, TopicImage};
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: DescribeTopicPartitionsRequest,

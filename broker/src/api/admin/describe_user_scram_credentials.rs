@@ -11,7 +11,7 @@ use thalweg_wire::messages::{DescribeUserScramCredentialsRequest, DescribeUserSc
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     _: &RequestContext,
     request: DescribeUserScramCredentialsRequest,

@@ -13,7 +13,11 @@ use crate::api::group_gateway::{by_topic, code_and_message};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
-pub async fn handle(services: &Services, _: &RequestContext, request: ElectLeadersRequest) -> ElectLeadersResponse {
+pub(crate) async fn handle(
+    services: &Services,
+    _: &RequestContext,
+    request: ElectLeadersRequest,
+) -> ElectLeadersResponse {
     let named: Vec<v1::TopicPartitions> = request
         .topic_partitions
         .iter()

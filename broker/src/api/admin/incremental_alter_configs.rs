@@ -21,7 +21,7 @@ use crate::api::services::Services;
 use crate::config::Properties;
 use crate::machine::image::{ConfigScope, Image};
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     _: &RequestContext,
     request: IncrementalAlterConfigsRequest,

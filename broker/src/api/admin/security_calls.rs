@@ -12,7 +12,7 @@ use crate::api::admin_calls::{ANSWER_BYTES_MAX, refused};
 use crate::api::services::Services;
 use crate::cluster::rpc::in_time;
 
-pub fn require_authorizer(services: &Services) -> Result<(), Refusal> {
+pub(super) fn require_authorizer(services: &Services) -> Result<(), Refusal> {
     if services.authorizer.is_enabled {
         return Ok(());
     }
@@ -23,7 +23,7 @@ pub fn require_authorizer(services: &Services) -> Result<(), Refusal> {
 }
 
 /// One result for each ACL, filter or user of the change. Returns when this broker enforces the change.
-pub async fn alter(services: &Services, change: Change) -> Vec<v1::SecurityResult> {
+pub(super) async fn alter(services: &Services, change: Change) -> Vec<v1::SecurityResult> {
     let count = match &change {
         Change::CreateAcls(change) => change.acls.len(),
         Change::DeleteAcls(change) => change.filters.len(),

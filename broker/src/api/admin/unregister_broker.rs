@@ -11,7 +11,7 @@ use crate::api::admin_calls;
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     _: &RequestContext,
     request: UnregisterBrokerRequest,

@@ -13,7 +13,7 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::image::VERSION_FEATURE;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: UpdateFeaturesRequest,

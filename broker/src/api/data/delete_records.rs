@@ -27,7 +27,11 @@ use crate::partition::partitions::Partition;
 use crate::partition::trim::{TO_HIGH_WATERMARK, raise_log_start};
 use crate::partition::writer::PartitionWriter;
 
-pub async fn handle(services: &Services, _: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+pub(crate) async fn handle(
+    services: &Services,
+    _: &RequestContext,
+    request: DeleteRecordsRequest,
+) -> DeleteRecordsResponse {
     // Else: 1. a topic becomes compacted or protected, or is deleted and created again; 2. this broker has not applied
     // that yet; 3. it deletes the records.
     let is_current = match services.may_lead() {

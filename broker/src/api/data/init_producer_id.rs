@@ -14,7 +14,11 @@ use crate::api::transactions::outcome::next_producer;
 use crate::cluster::txn_client;
 use crate::config::keys;
 
-pub async fn handle(services: &Services, _: &RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
+pub(crate) async fn handle(
+    services: &Services,
+    _: &RequestContext,
+    request: InitProducerIdRequest,
+) -> InitProducerIdResponse {
     let (producer_id, producer_epoch) = match init(services, &request).await {
         Ok(producer) => producer,
         Err(error) => {

@@ -33,7 +33,11 @@ use crate::partition::tier::read::{Goal, LOOKUP_TIMEOUT, TierReader, client_id};
 use crate::partition::tier::state::Tier;
 use crate::replication::follower_lease;
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
+pub(crate) async fn handle(
+    services: &Services,
+    cx: &RequestContext,
+    request: ListOffsetsRequest,
+) -> ListOffsetsResponse {
     let is_current = match &request.topics[..] {
         [only] if only.name == NAME => offsets_topic::catch_up(services).await,
         _ => Ok(()),

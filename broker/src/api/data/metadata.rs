@@ -36,7 +36,7 @@ use crate::machine::api::offsets_topic;
 use crate::machine::image::{BrokerImage, Image, PartitionImage, TopicImage};
 use crate::machine::link::follow::remove_standby_names;
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
+pub(crate) async fn handle(services: &Services, cx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
     let access = Access::of(services, cx);
     let access = access.as_ref();
     let asked = request.topics.filter(|topics| cx.version() > 0 || !topics.is_empty());

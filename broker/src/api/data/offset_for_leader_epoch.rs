@@ -21,7 +21,7 @@ use crate::partition::partitions::Partition;
 use crate::partition::tier::read::{LOOKUP_TIMEOUT, TierReader, client_id};
 use crate::replication::follower_lease;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: OffsetForLeaderEpochRequest,

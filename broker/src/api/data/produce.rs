@@ -57,7 +57,7 @@ use crate::transport::request_budget::BudgetShare;
 
 /// A produce request in its second phase.
 #[derive(Debug)]
-pub struct PendingProduce {
+pub(crate) struct PendingProduce {
     pub(crate) cx: RequestContext,
     /// `None` for an invalid `acks`, which fails every partition.
     required: Option<RequiredAcks>,
@@ -253,20 +253,20 @@ impl Transaction {
 
 impl PendingProduce {
     /// When the request times out, even if batches still lack an outcome.
-    pub fn deadline(&self) -> Instant {
+    pub(crate) fn deadline(&self) -> Instant {
         self.deadline
     }
 
     /// Marks the request as timed out.
-    pub fn expire(&mut self) {
+    pub(crate) fn expire(&mut self) {
         self.expired = true;
     }
 
-    pub fn is_done(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         self.expired || self.acks.is_done()
     }
 
-    pub fn poll_done(&mut self, context: &Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_done(&mut self, context: &Context<'_>) -> Poll<()> {
         if self.expired { Poll::Ready(()) } else { self.acks.poll_done(context) }
     }
 

@@ -9,7 +9,7 @@ use thalweg_wire::compression::{Compression, compress, decompress};
 use thalweg_wire::records::{ProduceRules, replace_header};
 
 /// The codec that a topic requires. `None` keeps the producer's.
-pub fn wanted_codec(compression: CompressionType) -> Option<Compression> {
+pub(crate) fn wanted_codec(compression: CompressionType) -> Option<Compression> {
     match compression {
         CompressionType::Producer => None,
         CompressionType::Uncompressed => Some(Compression::None),

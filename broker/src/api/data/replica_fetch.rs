@@ -43,7 +43,7 @@ use crate::partition::replication::follower_watch::FollowerWatch;
 
 /// The fetch session of the follower on one connection.
 #[derive(Debug, Default)]
-pub struct FollowerConnection {
+pub(crate) struct FollowerConnection {
     session: FollowerSession,
     partitions: BTreeMap<Slot, SessionPartition>,
     parked: DelayedFetch,
@@ -104,7 +104,7 @@ enum Room {
 }
 
 /// The follower that a request claims to be from; `None` for a consumer.
-pub fn follower(request: &FetchRequest) -> Option<FollowerId> {
+pub(crate) fn follower(request: &FetchRequest) -> Option<FollowerId> {
     let state = &request.replica_state;
     (state.replica_id >= 0)
         .then_some(FollowerId { id: NodeId(state.replica_id), broker_epoch: BrokerEpoch(state.replica_epoch) })
@@ -112,7 +112,7 @@ pub fn follower(request: &FetchRequest) -> Option<FollowerId> {
 
 /// # Errors
 /// The response cannot be encoded.
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     connection: &mut FollowerConnection,
@@ -189,7 +189,7 @@ pub async fn handle(
 }
 
 impl FollowerConnection {
-    pub fn follower(&self) -> Option<FollowerId> {
+    pub(crate) fn follower(&self) -> Option<FollowerId> {
         self.session.follower()
     }
 

@@ -23,7 +23,7 @@ use crate::config::keys;
 use crate::machine::api::group_config::{GroupConfig, Timing};
 use crate::machine::network::heartbeats::Beat;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: ConsumerGroupHeartbeatRequest,

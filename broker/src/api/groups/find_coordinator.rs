@@ -16,7 +16,7 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::machine::image::Image;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: FindCoordinatorRequest,

@@ -10,7 +10,7 @@ use crate::cluster::rpc::kafka_code;
 use crate::machine::network::heartbeats::Beat;
 use crate::share::queue::with_config;
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
+pub(crate) async fn handle(services: &Services, cx: &RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
     let record = MemberRequest::begin(services, cx);
     let member = v1::MemberHeartbeat {
         group_id: request.group_id.clone(),

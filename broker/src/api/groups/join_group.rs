@@ -15,7 +15,7 @@ use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::share::queue::with_config;
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
+pub(crate) async fn handle(services: &Services, cx: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
     let member_id = request.member_id.clone();
     match services.groups.join(forwarded(services, cx, request)).await {
         Ok(joined) => answer(joined, member_id),

@@ -12,7 +12,7 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {
+pub(crate) async fn handle(services: &Services, cx: &RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {
     if request.group_id.is_empty() {
         return refused(ErrorCode::InvalidGroupId);
     }

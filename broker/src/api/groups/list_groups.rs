@@ -13,7 +13,7 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
+pub(crate) async fn handle(services: &Services, cx: &RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
     let forwarded = v1::ListRequest { states: request.states_filter, types: request.types_filter };
     let listed = match services.groups.list(forwarded).await {
         Ok(listed) => listed,

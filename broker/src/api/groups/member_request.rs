@@ -17,19 +17,19 @@ pub(super) struct MemberRequest<'a> {
 }
 
 impl<'a> MemberRequest<'a> {
-    pub fn begin(services: &'a Services, cx: &RequestContext) -> MemberRequest<'a> {
+    pub(super) fn begin(services: &'a Services, cx: &RequestContext) -> MemberRequest<'a> {
         MemberRequest { services, caller: cx.caller(), began: services.clock.mono() }
     }
 
-    pub fn connection(&self) -> Option<MemberConnection> {
+    pub(super) fn connection(&self) -> Option<MemberConnection> {
         self.caller.heartbeats.lock().connection(self.began)
     }
 
-    pub fn answered(self, group_id: String, member_id: String, beat: Beat) {
+    pub(super) fn answered(self, group_id: String, member_id: String, beat: Beat) {
         self.caller.heartbeats.lock().answered(self.services.clock.mono(), self.began, group_id, member_id, beat);
     }
 
-    pub fn committed(self, has_error: bool) {
+    pub(super) fn committed(self, has_error: bool) {
         self.caller.heartbeats.lock().committed(self.services.clock.mono(), self.began, has_error);
     }
 }

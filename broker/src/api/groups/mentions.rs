@@ -8,7 +8,7 @@ use std::hash::Hash;
 pub(super) struct Mentions<K>(HashMap<K, u8>);
 
 impl<K: Eq + Hash> Mentions<K> {
-    pub fn admit(&mut self, key: K) -> bool {
+    pub(super) fn admit(&mut self, key: K) -> bool {
         let count = self.0.entry(key).or_default();
         *count = count.saturating_add(1);
         *count <= 2

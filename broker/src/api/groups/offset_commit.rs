@@ -20,7 +20,11 @@ use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::machine::image::Image;
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetCommitRequest) -> OffsetCommitResponse {
+pub(crate) async fn handle(
+    services: &Services,
+    cx: &RequestContext,
+    request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
     let record = MemberRequest::begin(services, cx);
     let mut topics = outline(&services.next_image(), &request);
     let commit = forwarded(request, &topics);

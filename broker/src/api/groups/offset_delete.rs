@@ -15,7 +15,11 @@ use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::machine::image::Image;
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+pub(crate) async fn handle(
+    services: &Services,
+    cx: &RequestContext,
+    request: OffsetDeleteRequest,
+) -> OffsetDeleteResponse {
     if request.group_id.is_empty() {
         return failed(ErrorCode::InvalidGroupId);
     }

@@ -23,7 +23,11 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
+pub(crate) async fn handle(
+    services: &Services,
+    cx: &RequestContext,
+    request: OffsetFetchRequest,
+) -> OffsetFetchResponse {
     let mut asked = groups(cx.version(), request.group_id, request.topics, request.groups);
     drop_repeats(&mut asked);
     let forwarded = v1::FetchOffsetsRequest {

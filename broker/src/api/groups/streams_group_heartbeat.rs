@@ -26,7 +26,7 @@ use crate::config::group_keys;
 use crate::config::groups::check_protocol_is_on;
 use crate::machine::api::group_config::{GroupConfig, Timing};
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: StreamsGroupHeartbeatRequest,

@@ -13,7 +13,7 @@ use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::machine::network::heartbeats::Beat;
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
+pub(crate) async fn handle(services: &Services, cx: &RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
     if cx.version() >= 5 && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
         return refused(ErrorCode::InconsistentGroupProtocol);
     }

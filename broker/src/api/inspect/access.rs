@@ -12,7 +12,7 @@ use crate::config::keys;
 use crate::machine::api::authorizer::{Decision, Groups, Query};
 
 /// `None` if the subject is malformed.
-pub fn explain(services: &Services, cx: &RequestContext, subject: &str) -> Option<AccessReport> {
+pub(super) fn explain(services: &Services, cx: &RequestContext, subject: &str) -> Option<AccessReport> {
     let request: AccessRequest = serde_json::from_str(subject).ok()?;
     let mut names = serde_json::from_str::<Membership>(subject).ok()?.groups;
     // A group stands for a member who has no ACLs of its own.
@@ -51,7 +51,7 @@ pub fn explain(services: &Services, cx: &RequestContext, subject: &str) -> Optio
     Some(AccessReport { allowed: decision.is_allowed(), host: query.host.to_string(), reason })
 }
 
-pub fn caller(services: &Services, cx: &RequestContext) -> CallerReport {
+pub(super) fn caller(services: &Services, cx: &RequestContext) -> CallerReport {
     let (caller, authorizer) = (cx.caller(), &services.authorizer);
     CallerReport {
         principal: caller.principal.clone(),
@@ -63,7 +63,7 @@ pub fn caller(services: &Services, cx: &RequestContext) -> CallerReport {
 }
 
 /// What the caller may do with each named resource. `None` if the subject is malformed or too large.
-pub fn rights(services: &Services, cx: &RequestContext, subject: &str) -> Option<Vec<Rights>> {
+pub(super) fn rights(services: &Services, cx: &RequestContext, subject: &str) -> Option<Vec<Rights>> {
     if subject.len() > RIGHTS_BYTES_MAX {
         return None;
     }

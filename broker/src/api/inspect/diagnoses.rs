@@ -17,7 +17,7 @@ use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::diagnosis_client;
 
 /// Of all groups if `group_id` is empty.
-pub async fn report(services: &Services, cx: &RequestContext, group_id: String) -> Result<Diagnoses, Refusal> {
+pub(super) async fn report(services: &Services, cx: &RequestContext, group_id: String) -> Result<Diagnoses, Refusal> {
     let request =
         v1::DiagnoseGroupsRequest { group_id: Some(group_id).filter(|id| !id.is_empty()), metrics_broker_id: None };
     let response = diagnosis_client::diagnose(services, &request).await.map_err(|error| {

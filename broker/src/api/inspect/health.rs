@@ -17,7 +17,7 @@ use crate::cluster::quorum_probe;
 use crate::config::keys;
 use crate::partition::disk::log_dirs::LogDirs;
 
-pub async fn quorum(services: &Services) -> QuorumReport {
+pub(super) async fn quorum(services: &Services) -> QuorumReport {
     let cluster_id = Arc::clone(&services.image().cluster_id);
     quorum_probe::survey(services.coordinators.addresses(), &cluster_id, services.node_tls()).await
 }
@@ -27,7 +27,7 @@ pub(super) async fn voter_racks(services: &Services) -> Result<Vec<VoterRack>, R
     Ok(quorum_probe::voter_racks(&view, services.node_tls()).await)
 }
 
-pub async fn broker(services: &Services) -> BrokerHealth {
+pub(super) async fn broker(services: &Services) -> BrokerHealth {
     BrokerHealth {
         coordinator_id: services.local_coordinator.get().copied(),
         is_cut_off: !services.may_lead(),
@@ -38,7 +38,7 @@ pub async fn broker(services: &Services) -> BrokerHealth {
 }
 
 /// Must not touch a disk or wait for another node.
-pub fn obstacles(services: &Services, cx: &RequestContext) -> Obstacles {
+pub(super) fn obstacles(services: &Services, cx: &RequestContext) -> Obstacles {
     let image = services.image();
     let fenced = image.brokers.iter().filter(|(_, broker)| broker.fenced);
     let fenced = fenced
@@ -78,7 +78,7 @@ pub fn obstacles(services: &Services, cx: &RequestContext) -> Obstacles {
 ///
 /// # Errors
 /// No stray directory has this name, its partition has no leader, no coordinator confirms that it has one, or the disk fails.
-pub async fn delete_stray(services: &Services, name: String) -> Result<(), Refusal> {
+pub(super) async fn delete_stray(services: &Services, name: String) -> Result<(), Refusal> {
     services.catch_up.require().await?;
     if let Some((topic, index)) = partition_of(&name)
         && services.image().partition(topic, index).is_some_and(|partition| partition.leader.is_none())

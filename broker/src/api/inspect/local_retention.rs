@@ -22,7 +22,7 @@ pub(super) struct LocalRetention {
 
 impl LocalRetention {
     /// `None` where plain retention applies: the log was never uploaded and will not be, or its objects are only a backup.
-    pub fn of(partition: &Partition) -> Option<LocalRetention> {
+    pub(super) fn of(partition: &Partition) -> Option<LocalRetention> {
         let tier = partition.tier.load()?;
         let uploaded_end_offset = match &tier.head {
             Some(_) => Offset(tier.history()?.end_offset),
@@ -39,7 +39,7 @@ impl LocalRetention {
         })
     }
 
-    pub fn explain(&self, ages: &[SegmentAge], now: Timestamp, total: &LogConfig) -> Vec<SegmentReport> {
+    pub(super) fn explain(&self, ages: &[SegmentAge], now: Timestamp, total: &LogConfig) -> Vec<SegmentReport> {
         let (ms, bytes) = (self.config.local_retention_ms, self.config.local_retention_bytes);
         let limit = |local, inherited| match local {
             AS_TOTAL if total.delete => inherited,

@@ -13,7 +13,7 @@ use crate::api::services::Services;
 use crate::config::{Advertised, ListenerConfig};
 use crate::machine::image::{BrokerImage, Image};
 
-pub async fn report(services: &Services, cx: &RequestContext) -> NodeReport {
+pub(super) async fn report(services: &Services, cx: &RequestContext) -> NodeReport {
     let dirs = super::health::on_disks(services, |dirs| {
         let dir = |dir: &Arc<thalweg_storage::LogDir>| DirReport {
             path: dir.path().display().to_string(),

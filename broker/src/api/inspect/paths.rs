@@ -14,12 +14,12 @@ use crate::config::Advertised;
 use crate::replication::probes::probe;
 use crate::replication::replica_fetcher::CLIENT_ID;
 
-pub fn identity(services: &Services) -> BrokerIdentity {
+pub(super) fn identity(services: &Services) -> BrokerIdentity {
     BrokerIdentity { cluster_id: services.image().cluster_id.to_string(), node_id: services.node_id().0 }
 }
 
 /// Tries every other live broker now, on new connections.
-pub async fn try_all(services: &Services) -> Vec<TriedPath> {
+pub(super) async fn try_all(services: &Services) -> Vec<TriedPath> {
     let mut others: Vec<NodeId> = services.image().live_brokers().map(|(id, _)| id).collect();
     others.retain(|id| *id != services.node_id());
     join_all(others.into_iter().map(|id| report(services, id))).await

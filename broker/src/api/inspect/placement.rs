@@ -17,7 +17,7 @@ use crate::machine::image::{Image, PartitionImage, TopicImage};
 ///
 /// # Errors
 /// That cannot be confirmed (7).
-pub async fn answer(services: &Services, subject: &str) -> Result<PlacementReport, Refusal> {
+pub(super) async fn answer(services: &Services, subject: &str) -> Result<PlacementReport, Refusal> {
     if subject == "current" {
         let message = "it cannot confirm that its metadata is current; see `thalweg cluster health`";
         services.catch_up.require().await.map_err(|refusal| Refusal::new(refusal.code, message))?;
@@ -69,7 +69,7 @@ pub(super) fn automatic_plans(services: &Services) -> Vec<AutomaticPlan> {
 ///
 /// # Errors
 /// The order is malformed (42), or as [`admin_calls::operate`].
-pub async fn carry_out(services: &Services, order: &str) -> Result<(), Refusal> {
+pub(super) async fn carry_out(services: &Services, order: &str) -> Result<(), Refusal> {
     let order =
         serde_json::from_str(order).map_err(|error| Refusal::new(ErrorCode::InvalidRequest, error.to_string()))?;
     let kind = match order {

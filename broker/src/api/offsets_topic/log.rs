@@ -21,7 +21,7 @@ use crate::partition::partitions::Partition;
 use crate::partition::worker::{Append, RequiredAcks};
 use crate::transport::request_budget::BudgetShare;
 
-pub struct Log<'a> {
+pub(super) struct Log<'a> {
     services: &'a Services,
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
@@ -31,7 +31,7 @@ pub struct Log<'a> {
 
 /// After any of these the writer starts again.
 #[derive(Debug, Error)]
-pub enum WriteError {
+pub(super) enum WriteError {
     #[error("the log or its leader changed")]
     Changed,
     #[error("its last records are not replicated")]
@@ -46,7 +46,7 @@ pub enum WriteError {
 
 impl<'a> Log<'a> {
     /// Waits until the records of earlier leaders are committed.
-    pub async fn open(
+    pub(super) async fn open(
         services: &'a Services,
         partition: Arc<Partition>,
         epoch: LeaderEpoch,
@@ -62,18 +62,18 @@ impl<'a> Log<'a> {
     }
 
     /// Fails if the log may have records that the writer does not know, such as a cancelled append of its own.
-    pub fn check(&self) -> Result<(), WriteError> {
+    pub(super) fn check(&self) -> Result<(), WriteError> {
         let is_leading = self.partition.check_leader(self.epoch).is_ok();
         let is_known = is_leading && self.partition.view().log_end_offset() == self.end_offset;
         is_known.then_some(()).ok_or(WriteError::Changed)
     }
 
     /// The time with which records are dated (REPLICATION W4).
-    pub fn now(&self) -> Timestamp {
+    pub(super) fn now(&self) -> Timestamp {
         self.services.clock.bounds().latest
     }
 
-    pub async fn read_keys(&self) -> Result<Unconfirmed, WriteError> {
+    pub(super) async fn read_keys(&self) -> Result<Unconfirmed, WriteError> {
         let mark = self.partition.compaction.mark();
         let keys = self.scan(Unconfirmed::default(), Unconfirmed::read).await?;
         // Else: 1. the scan reads a value; 2. the cleaner removes it and its tombstone; 3. the value seems to be in the log.
@@ -81,7 +81,7 @@ impl<'a> Log<'a> {
     }
 
     /// Reads the log again, because `deleted` has only the hashes of the keys.
-    pub async fn append_tombstones(&mut self, mut deleted: Unconfirmed) -> Result<(), WriteError> {
+    pub(super) async fn append_tombstones(&mut self, mut deleted: Unconfirmed) -> Result<(), WriteError> {
         if deleted.is_empty() {
             return Ok(());
         }
@@ -106,7 +106,7 @@ impl<'a> Log<'a> {
     }
 
     /// Returns when the records are committed.
-    pub async fn append(&mut self, batch: RecordBatchBuilder) -> Result<(), WriteError> {
+    pub(super) async fn append(&mut self, batch: RecordBatchBuilder) -> Result<(), WriteError> {
         if batch.is_empty() {
             return Ok(());
         }
@@ -148,7 +148,7 @@ impl<'a> Log<'a> {
     }
 }
 
-pub fn batch_of(entries: impl IntoIterator<Item = Entry>, now: Timestamp) -> RecordBatchBuilder {
+pub(super) fn batch_of(entries: impl IntoIterator<Item = Entry>, now: Timestamp) -> RecordBatchBuilder {
     let mut batch = RecordBatchBuilder::new(Compression::None);
     for entry in entries {
         batch.append(now, Some(&entry.key), entry.value.as_deref(), &[]);
@@ -156,7 +156,7 @@ pub fn batch_of(entries: impl IntoIterator<Item = Entry>, now: Timestamp) -> Rec
     batch
 }
 
-pub async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, WriteError> {
+pub(super) async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, WriteError> {
     tokio::task::spawn_blocking(work).await.map_err(|error| WriteError::Read(error.to_string()))
 }
 

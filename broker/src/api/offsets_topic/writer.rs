@@ -20,7 +20,7 @@ use crate::machine::api::offsets_topic::{NAME, Unconfirmed, format};
 use crate::partition::partitions::Partition;
 
 /// Never returns. Without readers it waits and holds nothing.
-pub async fn run(services: Arc<Services>) {
+pub(crate) async fn run(services: Arc<Services>) {
     let idle_time = services.config.properties.read(keys::OFFSETS_READER_IDLE_MS);
     let mut demand = services.offsets_readers.demand();
     loop {

@@ -25,7 +25,7 @@ use crate::share::queue::{Queue, with_config};
 use crate::share::queues::Connection;
 
 /// One member's request while it is handled.
-pub struct Exchange<'a> {
+pub(super) struct Exchange<'a> {
     pub services: &'a Services,
     pub member: Member,
     pub cx: &'a RequestContext,
@@ -34,7 +34,7 @@ pub struct Exchange<'a> {
 }
 
 impl<'a> Exchange<'a> {
-    pub fn new(
+    pub(super) fn new(
         services: &'a Services,
         cx: &'a RequestContext,
         group_id: Option<&str>,
@@ -47,7 +47,7 @@ impl<'a> Exchange<'a> {
         Ok(Exchange { services, member, cx, partitions: BTreeMap::new(), unconfirmed: Vec::new() })
     }
 
-    pub fn advance_session<T>(
+    pub(super) fn advance_session<T>(
         &self,
         epoch: i32,
         update: impl FnOnce(&mut Session<Connection>) -> T,
@@ -57,17 +57,17 @@ impl<'a> Exchange<'a> {
     }
 
     /// The partition's entry in the response.
-    pub fn partition(&mut self, id: PartitionId) -> &mut PartitionData {
+    pub(super) fn partition(&mut self, id: PartitionId) -> &mut PartitionData {
         self.partitions.entry(id).or_insert_with(|| PartitionData { partition_index: id.1.0, ..Default::default() })
     }
 
     /// Checks the permissions each time: a session outlives a request, and a fetch may wait.
-    pub fn open(&self, id: PartitionId) -> Result<Arc<Queue>, ErrorCode> {
+    pub(super) fn open(&self, id: PartitionId) -> Result<Arc<Queue>, ErrorCode> {
         let denial = Access::of(self.services, self.cx).and_then(|access| access.fetch_denial(&TopicKey::Id(id.0)));
         denial.map_or_else(|| self.services.queues.open(self.services, &self.member.group, id), Err)
     }
 
-    pub fn acknowledge(&mut self, id: PartitionId, batches: &[AcknowledgementBatch], is_renewal: bool) {
+    pub(super) fn acknowledge(&mut self, id: PartitionId, batches: &[AcknowledgementBatch], is_renewal: bool) {
         self.partition(id);
         if !batches.is_empty()
             && let Err(refusal) = self.apply(id, batches, is_renewal)
@@ -110,7 +110,7 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    pub async fn respond(mut self) -> ShareFetchResponse {
+    pub(super) async fn respond(mut self) -> ShareFetchResponse {
         self.confirm().await;
         let lock_ms = with_config(self.services, &self.member.group, |config| {
             config.read(group_keys::SHARE_RECORD_LOCK_DURATION_MS)
@@ -150,7 +150,7 @@ impl<'a> Exchange<'a> {
     }
 }
 
-pub fn check_ids(group_id: &str, member_id: &str) -> Result<(), Refusal> {
+pub(super) fn check_ids(group_id: &str, member_id: &str) -> Result<(), Refusal> {
     for (name, id, max) in [("group", group_id, GROUP_ID_BYTES_MAX), ("member", member_id, MEMBER_ID_BYTES_MAX)] {
         if id.trim().is_empty() || id.len() > max {
             return Err(Refusal::new(ErrorCode::InvalidRequest, format!("the {name} id must have 1 to {max} bytes")));
@@ -160,7 +160,7 @@ pub fn check_ids(group_id: &str, member_id: &str) -> Result<(), Refusal> {
 }
 
 /// Bounds a request's work: each list of acknowledgements costs a pass over its partition's unfinished records.
-pub fn check_acknowledged(mut partitions: impl Iterator<Item = PartitionId>) -> Result<(), Refusal> {
+pub(super) fn check_acknowledged(mut partitions: impl Iterator<Item = PartitionId>) -> Result<(), Refusal> {
     let mut seen = BTreeSet::new();
     if partitions.all(|id| seen.insert(id) && seen.len() <= SESSION_PARTITIONS_MAX) {
         return Ok(());
@@ -169,6 +169,6 @@ pub fn check_acknowledged(mut partitions: impl Iterator<Item = PartitionId>) -> 
     Err(Refusal::new(ErrorCode::InvalidRequest, message))
 }
 
-pub const SESSION_PARTITIONS_MAX: usize = 10_000;
+pub(super) const SESSION_PARTITIONS_MAX: usize = 10_000;
 /// Below the request timeout of clients.
-pub const WRITE_TIMEOUT: Duration = Duration::from_secs(12);
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(12);

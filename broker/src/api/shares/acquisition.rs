@@ -23,7 +23,7 @@ use crate::share::log_reader::{self, ReadRequest, readable_end};
 use crate::share::queue::Queue;
 
 /// The room that is left in the response.
-pub struct Budget {
+pub(super) struct Budget {
     pub demand: Demand,
     pub bytes: usize,
     /// A queue was left after a limited number of reads, and may have more records.
@@ -34,14 +34,14 @@ pub struct Budget {
     pub wait_max: Duration,
 }
 
-pub struct Delivery {
+pub(super) struct Delivery {
     pub records: Bytes,
     pub acquired: Vec<AcquiredRecords>,
     /// Must be durable before the records are sent.
     pub barrier: Version,
 }
 
-pub async fn acquire(
+pub(super) async fn acquire(
     services: &Services,
     queue: &Arc<Queue>,
     member: &Arc<str>,
@@ -134,7 +134,7 @@ fn only_acquired(header: BatchHeader, batch: &[u8], ranges: &[Acquired]) -> Opti
 /// Whether the logs have `bytes_min` bytes from the queues' next records on. An error counts as enough: the read reports it.
 ///
 /// So does an ordered queue. It delivers one record of a key at a time, and would otherwise wait in full for each.
-pub fn has_bytes(manager: &ReplicaManager, queues: &[(PartitionId, Arc<Queue>)], bytes_min: usize) -> bool {
+pub(super) fn has_bytes(manager: &ReplicaManager, queues: &[(PartitionId, Arc<Queue>)], bytes_min: usize) -> bool {
     let available = queues.iter().filter_map(|(_, queue)| {
         if queue.read(|machine| machine.rules.is_ordered)? {
             return Some(bytes_min);

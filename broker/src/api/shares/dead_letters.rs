@@ -33,7 +33,7 @@ use crate::share::queue::{Queue, with_config};
 use crate::transport::request_budget::BudgetShare;
 
 /// Returns when the queue has no more letters. `permits` limits the writes of all queues.
-pub async fn write_all(services: &Services, queue: &Arc<Queue>, permits: &Semaphore) {
+pub(crate) async fn write_all(services: &Services, queue: &Arc<Queue>, permits: &Semaphore) {
     let (group, failures) = (&*queue.group, Lasting::new());
     loop {
         let permit = permits.acquire().await;
@@ -264,7 +264,7 @@ async fn send(
     Ok(AppendOutcome { message: result.error_message, ..AppendOutcome::failed(code) })
 }
 
-pub const TOPIC_KEY: &str = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name;
+pub(crate) const TOPIC_KEY: &str = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name;
 const PRODUCE_VERSION: i16 = 11;
 const LETTERS_PER_BATCH_MAX: usize = 1_000;
 const BATCH_BYTES_MAX: usize = 512 << 10;

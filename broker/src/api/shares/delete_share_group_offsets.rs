@@ -11,7 +11,7 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: DeleteShareGroupOffsetsRequest,

@@ -2,17 +2,17 @@
 
 mod acknowledgements;
 mod acquisition;
-pub mod alter_share_group_offsets;
-pub mod dead_letters;
-pub mod delete_share_group_offsets;
-pub mod describe_share_group_offsets;
+pub(crate) mod alter_share_group_offsets;
+pub(crate) mod dead_letters;
+pub(crate) mod delete_share_group_offsets;
+pub(crate) mod describe_share_group_offsets;
 mod ordered;
-pub mod reports;
-pub mod share_acknowledge;
-pub mod share_fetch;
-pub mod share_group_describe;
-pub mod share_group_heartbeat;
-pub mod tasks;
+pub(crate) mod reports;
+pub(crate) mod share_acknowledge;
+pub(crate) mod share_fetch;
+pub(crate) mod share_group_describe;
+pub(crate) mod share_group_heartbeat;
+pub(crate) mod tasks;
 
 use thalweg_model::TopicId;
 

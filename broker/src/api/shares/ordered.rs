@@ -17,7 +17,7 @@ use crate::share::log_reader::readable_end;
 use crate::share::queue::Queue;
 
 /// Returns the acquired records and their batches. The caller holds the queue's read turn.
-pub async fn acquire(
+pub(super) async fn acquire(
     services: &Services,
     queue: &Arc<Queue>,
     member: &Arc<str>,

@@ -25,13 +25,17 @@ use crate::share::queues::led_partition;
 use crate::share::{queue, store};
 
 /// The group's partitions that this broker leads.
-pub async fn led(services: &Services, group: &str) -> Result<Vec<QueueReport>, Refusal> {
+pub(crate) async fn led(services: &Services, group: &str) -> Result<Vec<QueueReport>, Refusal> {
     let reports = local_reports(services, group).await?.into_iter();
     Ok(reports.filter_map(|(report, is_complete)| is_complete.then_some(report)).collect())
 }
 
 /// As [`gather`], without the topics that the caller may not describe.
-pub async fn visible(services: &Services, cx: &RequestContext, group: &str) -> Result<Vec<QueueReport>, Refusal> {
+pub(crate) async fn visible(
+    services: &Services,
+    cx: &RequestContext,
+    group: &str,
+) -> Result<Vec<QueueReport>, Refusal> {
     let mut reports = gather(services, group).await?;
     if let Some(access) = Access::of(services, cx) {
         let access = access.to(Action::Api(Api::DescribeShareGroupOffsets));
@@ -41,7 +45,7 @@ pub async fn visible(services: &Services, cx: &RequestContext, group: &str) -> R
 }
 
 /// All partitions of the group, ordered by topic name and index.
-pub async fn gather(services: &Services, group: &str) -> Result<Vec<QueueReport>, Refusal> {
+pub(crate) async fn gather(services: &Services, group: &str) -> Result<Vec<QueueReport>, Refusal> {
     let (mut reports, mut leaders) = (BTreeMap::new(), BTreeSet::new());
     for (mut report, is_complete) in local_reports(services, group).await? {
         if !is_complete {
@@ -69,7 +73,7 @@ async fn ask(services: &Services, leader: NodeId, group: &str) -> Option<Vec<Que
 }
 
 /// The flag is `false` for a report that lacks what only another broker knows.
-pub async fn local_reports(services: &Services, group: &str) -> Result<Vec<(QueueReport, bool)>, Refusal> {
+pub(crate) async fn local_reports(services: &Services, group: &str) -> Result<Vec<(QueueReport, bool)>, Refusal> {
     let stored = share_client::read(services, v1::ShareGroupRequest { group_id: group.to_owned() }).await?;
     let (rules, group) = (queue::rules(services, group), group.into());
     let (now, moment) = (services.clock.wall(), queue::moment(services));

@@ -10,7 +10,7 @@ use crate::api::services::Services;
 use crate::cluster::share_client::failure;
 use crate::machine::share::sessions::{FINAL_EPOCH, INITIAL_EPOCH};
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: ShareAcknowledgeRequest,

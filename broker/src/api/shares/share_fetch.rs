@@ -22,7 +22,11 @@ use crate::machine::share::sessions::{FINAL_EPOCH, INITIAL_EPOCH, PartitionId};
 use crate::partition::fetch::delayed::DelayedFetch;
 use crate::share::queue::Queue;
 
-pub async fn handle(services: &Services, cx: &RequestContext, mut request: ShareFetchRequest) -> ShareFetchResponse {
+pub(crate) async fn handle(
+    services: &Services,
+    cx: &RequestContext,
+    mut request: ShareFetchRequest,
+) -> ShareFetchResponse {
     request.max_bytes = request.max_bytes.min(quotas::fetch_allowance(services, cx).try_into().unwrap_or(i32::MAX));
     fetch(services, cx, &request).await.unwrap_or_else(|Refusal { code, message }| ShareFetchResponse {
         error_code: code.code(),

@@ -14,7 +14,7 @@ use crate::config::groups::check_shares_are_on;
 use crate::config::{group_keys, keys};
 use crate::share::queue::with_config;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: ShareGroupHeartbeatRequest,

@@ -16,7 +16,7 @@ use crate::api::services::Services;
 use crate::cluster::share_client;
 use crate::share::{expiry, store};
 
-pub async fn run(services: Arc<Services>, stop: CancellationToken) {
+pub(crate) async fn run(services: Arc<Services>, stop: CancellationToken) {
     tokio::select! {
         biased;
         () = stop.cancelled() => {}

@@ -27,7 +27,7 @@ pub(crate) struct CodecHistory {
 }
 
 impl CodecPool {
-    pub fn new(saturation: Arc<Saturation>) -> CodecPool {
+    pub(crate) fn new(saturation: Arc<Saturation>) -> CodecPool {
         let core_count = std::thread::available_parallelism().map_or(1, usize::from);
         CodecPool {
             turns: Turns::new(core_count, Order::CheapFirst),
@@ -38,7 +38,7 @@ impl CodecPool {
 
     /// Runs `job` within the calling task, so request quotas count its time. The thread's other tasks move to another thread.
     /// Cancellation drops a job that has not started.
-    pub async fn run<T>(&self, history: &mut CodecHistory, batch_bytes: usize, job: impl FnOnce() -> T) -> T {
+    pub(crate) async fn run<T>(&self, history: &mut CodecHistory, batch_bytes: usize, job: impl FnOnce() -> T) -> T {
         let arrived = Instant::now();
         let guess = Duration::from_nanos(batch_bytes as u64 * GUESSED_NANOS_PER_BYTE);
         let _turn = self.turns.take(history.last_cost.unwrap_or(guess)).await;

@@ -7,7 +7,7 @@ use thalweg_model::MonoTime;
 
 /// Limits the logged denials, so that a client without permissions cannot fill the disk.
 #[derive(Debug, Default)]
-pub struct DenialLimit(Mutex<Window>);
+pub(crate) struct DenialLimit(Mutex<Window>);
 
 #[derive(Debug, Default)]
 struct Window {
@@ -18,7 +18,7 @@ struct Window {
 
 impl DenialLimit {
     /// If this denial is to be logged, the number of those skipped before it.
-    pub fn admit(&self, now: MonoTime) -> Option<u64> {
+    pub(crate) fn admit(&self, now: MonoTime) -> Option<u64> {
         let mut window = self.0.lock();
         if window.start.is_none_or(|start| now.since(start) >= WINDOW) {
             window.start = Some(now);

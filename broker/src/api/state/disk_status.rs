@@ -22,7 +22,7 @@ type SyncAge = Box<dyn Fn() -> Duration + Send + Sync>;
 
 impl DiskStatus {
     /// The coordinator's directory never counts as stuck, because the broker serves without it.
-    pub fn delays(&self) -> Vec<DiskDelay> {
+    pub(crate) fn delays(&self) -> Vec<DiskDelay> {
         let mut delays = self.lock().clone();
         let sync = self.coordinator.get().map(|(path, age)| (path, age()));
         delays.extend(sync.filter(|(_, age)| *age >= SLOW_AFTER).map(|(path, age)| DiskDelay {
@@ -34,24 +34,24 @@ impl DiskStatus {
         delays
     }
 
-    pub fn set_delays(&self, delays: Vec<DiskDelay>) {
+    pub(crate) fn set_delays(&self, delays: Vec<DiskDelay>) {
         *self.lock() = delays;
     }
 
-    pub fn is_stuck(&self) -> bool {
+    pub(crate) fn is_stuck(&self) -> bool {
         self.lock().iter().any(|delay| delay.is_stuck)
     }
 
-    pub fn is_withdrawn(&self) -> bool {
+    pub(crate) fn is_withdrawn(&self) -> bool {
         *self.is_withdrawn.borrow()
     }
 
-    pub fn set_withdrawn(&self, is_withdrawn: bool) {
+    pub(crate) fn set_withdrawn(&self, is_withdrawn: bool) {
         self.is_withdrawn.send_if_modified(|value| !std::mem::replace(value, is_withdrawn) && is_withdrawn);
     }
 
     /// Signals each later withdrawal, and not its end.
-    pub fn withdrawals(&self) -> watch::Receiver<bool> {
+    pub(crate) fn withdrawals(&self) -> watch::Receiver<bool> {
         self.is_withdrawn.subscribe()
     }
 

@@ -8,14 +8,14 @@ use crate::machine::api::history::History;
 
 /// Shared with the task that takes the samples.
 #[derive(Debug, Default)]
-pub struct SharedHistory {
+pub(crate) struct SharedHistory {
     history: Mutex<History>,
     pub lag_requested: Notify,
     pub lag_measured_at: watch::Sender<Option<Instant>>,
 }
 
 impl SharedHistory {
-    pub fn lock(&self) -> MutexGuard<'_, History> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, History> {
         self.history.lock()
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct SharedUsage {
 }
 
 impl SharedUsage {
-    pub fn report(&self, cluster: &ClusterContext) -> LimitReport {
+    pub(crate) fn report(&self, cluster: &ClusterContext) -> LimitReport {
         let (image, now) = (cluster.next_image(), cluster.clock.mono());
         let (bytes, reported_at) = self.bytes.lock().clone();
         let limits = image.limits.values().map(|record| LimitUsage {

@@ -6,7 +6,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 #[derive(Debug, Default)]
-pub struct OffsetsReaders {
+pub(crate) struct OffsetsReaders {
     /// The requests that read the topic now.
     count: watch::Sender<usize>,
     /// The log has every change that was acknowledged before this time. `None` while the writer does not follow the coordinator.
@@ -14,18 +14,18 @@ pub struct OffsetsReaders {
 }
 
 /// Keeps the writer running.
-pub struct Reading<'a>(&'a OffsetsReaders);
+pub(crate) struct Reading<'a>(&'a OffsetsReaders);
 
 /// The writer's view of the readers.
-pub struct Demand(watch::Receiver<usize>);
+pub(crate) struct Demand(watch::Receiver<usize>);
 
 impl OffsetsReaders {
-    pub fn enter(&self) -> Reading<'_> {
+    pub(crate) fn enter(&self) -> Reading<'_> {
         self.count.send_modify(|count| *count += 1);
         Reading(self)
     }
 
-    pub fn demand(&self) -> Demand {
+    pub(crate) fn demand(&self) -> Demand {
         let mut count = self.count.subscribe();
         // A reader may have come before the writer's task began.
         if *count.borrow() > 0 {
@@ -34,14 +34,14 @@ impl OffsetsReaders {
         Demand(count)
     }
 
-    pub fn set_written_until(&self, time: Option<Instant>) {
+    pub(crate) fn set_written_until(&self, time: Option<Instant>) {
         self.written_until.send_replace(time);
     }
 }
 
 impl Reading<'_> {
     /// Whether, within `wait`, the writer follows the coordinator and has written the changes from before `time`, if that is given.
-    pub async fn is_written(&self, time: Option<Instant>, wait: Duration) -> bool {
+    pub(crate) async fn is_written(&self, time: Option<Instant>, wait: Duration) -> bool {
         let mut written = self.0.written_until.subscribe();
         timeout(wait, written.wait_for(|until| *until > time)).await.is_ok()
     }
@@ -56,12 +56,12 @@ impl Drop for Reading<'_> {
 // The sender outlives its `Demand`, so the waits do not fail.
 impl Demand {
     /// Returns when a reader has come or gone since the last wait.
-    pub async fn changed(&mut self) {
+    pub(crate) async fn changed(&mut self) {
         let _ = self.0.changed().await;
     }
 
     /// Returns when there has been no reader for `time`.
-    pub async fn absent_for(&mut self, time: Duration) {
+    pub(crate) async fn absent_for(&mut self, time: Duration) {
         loop {
             let _ = self.0.wait_for(|count| *count == 0).await;
             if timeout(time, self.changed()).await.is_err() {

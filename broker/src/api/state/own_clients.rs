@@ -19,7 +19,7 @@ struct Known {
 }
 
 impl OwnClients {
-    pub fn add(&self, connection: &Arc<ConnectionInfo>) {
+    pub(crate) fn add(&self, connection: &Arc<ConnectionInfo>) {
         let mut known = self.lock();
         known.connections.insert(Arc::as_ptr(connection).addr(), Arc::downgrade(connection));
         if known.connections.len() > 2 * known.open_count {
@@ -28,7 +28,7 @@ impl OwnClients {
         }
     }
 
-    pub fn contains(&self, connection: &Arc<ConnectionInfo>) -> bool {
+    pub(crate) fn contains(&self, connection: &Arc<ConnectionInfo>) -> bool {
         self.lock().connections.contains_key(&Arc::as_ptr(connection).addr())
     }
 

@@ -7,15 +7,15 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::config::{Properties, keys};
 use crate::machine::api::quota::QuotaBuckets;
 
-pub struct SharedBuckets(Mutex<QuotaBuckets>);
+pub(crate) struct SharedBuckets(Mutex<QuotaBuckets>);
 
 impl SharedBuckets {
-    pub fn new(properties: &Properties) -> SharedBuckets {
+    pub(crate) fn new(properties: &Properties) -> SharedBuckets {
         let window = Duration::from_secs(properties.read(keys::QUOTA_WINDOW_SIZE_SECONDS));
         SharedBuckets(Mutex::new(QuotaBuckets::new(window, &rand::random())))
     }
 
-    pub fn lock(&self) -> MutexGuard<'_, QuotaBuckets> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, QuotaBuckets> {
         self.0.lock()
     }
 }

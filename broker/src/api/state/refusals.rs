@@ -19,7 +19,7 @@ pub(crate) struct SharedRefusals {
 }
 
 impl SharedRefusals {
-    pub fn note(&self, cluster: &ClusterContext, limit: Limit) {
+    pub(crate) fn note(&self, cluster: &ClusterContext, limit: Limit) {
         cluster.metrics.connections_refused.inc();
         let is_new = self.connections.lock().note(cluster.clock.mono(), limit);
         if is_new {
@@ -28,12 +28,12 @@ impl SharedRefusals {
         }
     }
 
-    pub fn recent(&self, cluster: &ClusterContext) -> Vec<ReachedLimit> {
+    pub(crate) fn recent(&self, cluster: &ClusterContext) -> Vec<ReachedLimit> {
         let limits = self.connections.lock().recent(cluster.clock.mono());
         limits.into_iter().map(|limit| describe(cluster, limit)).collect()
     }
 
-    pub fn note_request(&self, cluster: &ClusterContext, refusal: Refusal<'_>) {
+    pub(crate) fn note_request(&self, cluster: &ClusterContext, refusal: Refusal<'_>) {
         let now = cluster.clock.mono();
         let due = self.requests.lock().note(now, refusal);
 
@@ -47,21 +47,21 @@ impl SharedRefusals {
     }
 
     /// Counts a request that is served through an old message format. `reason` names the request.
-    pub fn note_conversion(&self, cluster: &ClusterContext, topic: &str, client: &str, reason: &str) {
+    pub(crate) fn note_conversion(&self, cluster: &ClusterContext, topic: &str, client: &str, reason: &str) {
         let conversion = Refusal { cause: RefusalCause::Version, topic, client, reason };
         self.conversions.lock().note(cluster.clock.mono(), conversion);
     }
 
-    pub fn recent_conversions(&self, cluster: &ClusterContext) -> Vec<RefusedRequests> {
+    pub(crate) fn recent_conversions(&self, cluster: &ClusterContext) -> Vec<RefusedRequests> {
         self.conversions.lock().recent(cluster.clock.mono())
     }
 
     /// Counts a line against the limit of logged refusals.
-    pub fn may_log(&self, cluster: &ClusterContext) -> bool {
+    pub(crate) fn may_log(&self, cluster: &ClusterContext) -> bool {
         self.log_limit.admit(cluster.clock.mono()).is_some()
     }
 
-    pub fn recent_requests(&self, cluster: &ClusterContext) -> Vec<RefusedRequests> {
+    pub(crate) fn recent_requests(&self, cluster: &ClusterContext) -> Vec<RefusedRequests> {
         self.requests.lock().recent(cluster.clock.mono())
     }
 }

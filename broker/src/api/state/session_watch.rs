@@ -39,20 +39,20 @@ struct Slot {
 }
 
 impl SessionWatch {
-    pub fn new(epoch: i32, size: usize, bounds: ReadBounds) -> SessionWatch {
+    pub(crate) fn new(epoch: i32, size: usize, bounds: ReadBounds) -> SessionWatch {
         let slots = vec![Slot::default(); size];
         SessionWatch { epoch, slots, queue: Vec::new(), parked: DelayedFetch::new(), image: Weak::new(), bounds }
     }
 
     /// `None` if the request changes slots or bounds.
-    pub fn continued(self, request: &SessionRequest, bounds: &ReadBounds) -> Option<SessionWatch> {
+    pub(crate) fn continued(self, request: &SessionRequest, bounds: &ReadBounds) -> Option<SessionWatch> {
         let is_next = self.epoch == request.session_epoch - 1;
         (is_next && request.forgotten.is_empty() && self.bounds == *bounds)
             .then_some(SessionWatch { epoch: request.session_epoch, ..self })
     }
 
     /// Takes a new position. Call it before [`SessionWatch::refresh`], which takes the signals since the last response.
-    pub fn named(&mut self, slot: usize, wanted: &Wanted) {
+    pub(crate) fn named(&mut self, slot: usize, wanted: &Wanted) {
         let Some(known) = self.slots.get_mut(slot) else { return };
         let cannot_diverge = [LeaderEpoch::NONE, wanted.current_leader_epoch].contains(&wanted.last_fetched_epoch);
         if cannot_diverge && known.end == Some((wanted.fetch_offset, wanted.current_leader_epoch)) {
@@ -62,7 +62,7 @@ impl SessionWatch {
         }
     }
 
-    pub fn refresh(&mut self, cluster: &ClusterContext) {
+    pub(crate) fn refresh(&mut self, cluster: &ClusterContext) {
         self.signalled(self.parked.take_signalled());
         let image = cluster.image();
         if self.image.as_ptr() != Arc::as_ptr(&image) || !cluster.may_lead() {
@@ -71,23 +71,23 @@ impl SessionWatch {
         }
     }
 
-    pub fn set_all_ready(&mut self) {
+    pub(crate) fn set_all_ready(&mut self) {
         (0..self.slots.len()).for_each(|slot| self.set_ready(slot));
     }
 
-    pub fn signalled(&mut self, slots: Vec<usize>) {
+    pub(crate) fn signalled(&mut self, slots: Vec<usize>) {
         for slot in slots {
             self.slots[slot].parked_at = None;
             self.set_ready(slot);
         }
     }
 
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.slots.len()
     }
 
     /// The slots to read. The caller sorts them into the order of its reader.
-    pub fn ready(&mut self) -> &mut Vec<usize> {
+    pub(crate) fn ready(&mut self) -> &mut Vec<usize> {
         self.queue.retain(|slot| {
             let slot = &mut self.slots[*slot];
             slot.is_queued = slot.is_ready;
@@ -96,7 +96,7 @@ impl SessionWatch {
         &mut self.queue
     }
 
-    pub fn park(&mut self, reader: &Reader<'_>) {
+    pub(crate) fn park(&mut self, reader: &Reader<'_>) {
         for (partition, slot) in reader.partitions().zip(&self.queue) {
             if let Some(partition) = partition
                 && self.slots[*slot].parked_at.replace(partition.number) != Some(partition.number)
@@ -107,7 +107,7 @@ impl SessionWatch {
     }
 
     /// Takes the high watermarks of a response, in the reader's order. `None` keeps a partition ready at any position.
-    pub fn answered(&mut self, wanted: &[Wanted], ends: impl Iterator<Item = Option<Offset>>) {
+    pub(crate) fn answered(&mut self, wanted: &[Wanted], ends: impl Iterator<Item = Option<Offset>>) {
         for ((slot, wanted), end) in self.queue.iter().zip(wanted).zip(ends) {
             let slot = &mut self.slots[*slot];
             slot.end = end.map(|end| (end, wanted.current_leader_epoch));

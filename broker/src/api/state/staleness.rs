@@ -22,22 +22,22 @@ pub(crate) struct SharedFeedLag {
 }
 
 impl SharedFeedLag {
-    pub fn new(limit: Duration) -> SharedFeedLag {
+    pub(crate) fn new(limit: Duration) -> SharedFeedLag {
         SharedFeedLag { machine: Mutex::new(FeedLag::new(limit)), has_stopped: AtomicBool::new(false) }
     }
 
-    pub fn update<T>(&self, update: impl FnOnce(&mut FeedLag) -> T) -> T {
+    pub(crate) fn update<T>(&self, update: impl FnOnce(&mut FeedLag) -> T) -> T {
         let mut machine = self.machine.lock();
         let result = update(&mut machine);
         self.has_stopped.store(machine.state() == FeedState::Stopped, Ordering::Relaxed);
         result
     }
 
-    pub fn has_stopped(&self) -> bool {
+    pub(crate) fn has_stopped(&self) -> bool {
         self.has_stopped.load(Ordering::Relaxed)
     }
 
-    pub fn report(&self) -> MetadataLag {
+    pub(crate) fn report(&self) -> MetadataLag {
         let (lag, state) = self.update(|machine| (machine.lag(), machine.state()));
         let mut report = MetadataLag::default();
         report.lag_ms = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);

@@ -8,7 +8,7 @@ use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::cluster::txn_client;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     _: &RequestContext,
     request: AddOffsetsToTxnRequest,

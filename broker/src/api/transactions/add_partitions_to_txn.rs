@@ -21,7 +21,7 @@ use crate::api::services::Services;
 use crate::cluster::txn_client;
 use crate::machine::image::Image;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: AddPartitionsToTxnRequest,

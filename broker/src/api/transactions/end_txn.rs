@@ -10,7 +10,7 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::txn_client;
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: EndTxnRequest) -> EndTxnResponse {
+pub(crate) async fn handle(services: &Services, cx: &RequestContext, request: EndTxnRequest) -> EndTxnResponse {
     let forwarded = v1::EndTransactionRequest {
         producer: txn_client::producer(request.transactional_id, request.producer_id, request.producer_epoch),
         commit: request.committed,

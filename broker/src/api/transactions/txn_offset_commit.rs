@@ -16,7 +16,7 @@ use crate::cluster::rpc::kafka_code;
 use crate::cluster::txn_client;
 use crate::machine::image::Image;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     cx: &RequestContext,
     request: TxnOffsetCommitRequest,

@@ -28,7 +28,7 @@ struct Call {
 }
 
 /// Returns the appends that may proceed, in order, and answers the others.
-pub async fn verify(services: &Services, appends: Vec<Append>) -> Vec<Append> {
+pub(crate) async fn verify(services: &Services, appends: Vec<Append>) -> Vec<Append> {
     let (mut calls, mut refused) = (BTreeMap::new(), Vec::new());
     for (position, append) in appends.iter().enumerate() {
         let Some(TxnWrite::Batch(batch)) = append.ack.transactional.as_deref() else { continue };

@@ -22,7 +22,7 @@ use crate::partition::partitions::Partition;
 use crate::partition::txn_write::OpenTransaction;
 use crate::replication::hanging_txns;
 
-pub async fn handle(
+pub(crate) async fn handle(
     services: &Services,
     _: &RequestContext,
     request: WriteTxnMarkersRequest,

@@ -62,7 +62,7 @@ pub(crate) enum Duty {
 }
 
 impl Duty {
-    pub fn describe(self) -> &'static str {
+    pub(crate) fn describe(self) -> &'static str {
         match self {
             Duty::Settings => "applying this node's bucket settings",
             Duty::Ownership => "claiming the bucket or confirming its owner",
@@ -74,7 +74,7 @@ impl Duty {
 
 impl Ownership {
     /// `None` without a bucket.
-    pub fn of(image: &Image) -> Option<Ownership> {
+    pub(crate) fn of(image: &Image) -> Option<Ownership> {
         Some(Ownership {
             url: image.bucket_url()?.to_owned(),
             number: image.bucket.owner,

@@ -35,18 +35,18 @@ pub(super) struct Copier {
 }
 
 impl Copier {
-    pub fn new(links: Arc<Links>, link: Arc<LinkRecord>) -> Copier {
+    pub(super) fn new(links: Arc<Links>, link: Arc<LinkRecord>) -> Copier {
         let local = LocalLogs::new(Arc::clone(&links.manager));
         let source = SourceReader::new(Arc::clone(&links), Arc::clone(&link));
         Copier { links, link, machine: Mutex::new(LinkCopy::new(rand::random())), local, source }
     }
 
-    pub fn status(&self) -> Vec<LinkedPartitionStatus> {
+    pub(super) fn status(&self) -> Vec<LinkedPartitionStatus> {
         let committed = |key| self.local.partition(key).map(|local| local.log_start_offset()..local.high_watermark());
         self.machine.lock().status(self.links.manager.clock.mono(), committed)
     }
 
-    pub async fn run(&self) {
+    pub(super) async fn run(&self) {
         let manager = &self.links.manager;
         let mut running = FuturesUnordered::new();
         let mut ticks = interval(TICK);

@@ -23,16 +23,16 @@ pub(super) struct LocalLogs {
 }
 
 impl LocalLogs {
-    pub fn new(manager: Arc<ReplicaManager>) -> LocalLogs {
+    pub(super) fn new(manager: Arc<ReplicaManager>) -> LocalLogs {
         LocalLogs { manager, readers: Semaphore::new(READERS_MAX) }
     }
 
-    pub fn partition(&self, (id, index): Key) -> Option<Arc<Partition>> {
+    pub(super) fn partition(&self, (id, index): Key) -> Option<Arc<Partition>> {
         self.manager.partitions.topic_by_id(id)?.partition(index).cloned()
     }
 
     /// Sends `work` to the writer at once. The future ends when the log's end after it is committed.
-    pub fn commit<T: Send + 'static>(
+    pub(super) fn commit<T: Send + 'static>(
         &self,
         ticket: Ticket,
         work: impl FnOnce(&mut PartitionWriter) -> Result<T, LocalError> + Send + 'static,
@@ -55,7 +55,7 @@ impl LocalLogs {
         }
     }
 
-    pub fn inspect(&self, ticket: Ticket) -> impl Future<Output = Result<Tail, LocalError>> + Send {
+    pub(super) fn inspect(&self, ticket: Ticket) -> impl Future<Output = Result<Tail, LocalError>> + Send {
         let ends = self.commit(ticket, |writer| Ok((writer.log().log_end_offset(), writer.open_transaction_count())));
         async move {
             let (end, open_transaction_count) = ends.await?;
@@ -73,7 +73,7 @@ impl LocalLogs {
     }
 
     /// `source` holds the offset before the log's end.
-    pub async fn compare(&self, ticket: Ticket, source: Bytes) -> Result<bool, LocalError> {
+    pub(super) async fn compare(&self, ticket: Ticket, source: Bytes) -> Result<bool, LocalError> {
         self.read(ticket, move |partition| {
             let end = partition.view().log_end_offset();
             let local = Bytes::from(partition.view().read(end.plus(-1), end, 1, true)?.read()?);
@@ -84,7 +84,7 @@ impl LocalLogs {
         .await
     }
 
-    pub async fn trim(&self, ticket: Ticket, to: Offset) -> Option<Offset> {
+    pub(super) async fn trim(&self, ticket: Ticket, to: Offset) -> Option<Offset> {
         let partition = self.partition(ticket.key)?;
         raise_log_start(&self.manager, &partition, to, Instant::now() + TRIM_TIMEOUT).await.ok()
     }

@@ -25,7 +25,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    pub fn partitions(&self, link_id: &[u8]) -> Vec<LinkedPartitionStatus> {
+    pub(crate) fn partitions(&self, link_id: &[u8]) -> Vec<LinkedPartitionStatus> {
         let copier = self.copiers.lock().get(link_id).and_then(Weak::upgrade);
         copier.map(|copier| copier.status()).unwrap_or_default()
     }

@@ -28,22 +28,27 @@ pub(super) struct SourceReader {
 }
 
 impl SourceReader {
-    pub fn new(links: Arc<Links>, link: Arc<LinkRecord>) -> SourceReader {
+    pub(super) fn new(links: Arc<Links>, link: Arc<LinkRecord>) -> SourceReader {
         SourceReader { links, link, source: OnceCell::new(), connections: Mutex::default() }
     }
 
-    pub fn disconnect(&self) {
+    pub(super) fn disconnect(&self) {
         self.connections.lock().clear();
     }
 
-    pub async fn look_up(&self, topics: Vec<TopicName>) -> Result<BTreeMap<String, SourceTopic>, String> {
+    pub(super) async fn look_up(&self, topics: Vec<TopicName>) -> Result<BTreeMap<String, SourceTopic>, String> {
         let names: Vec<String> = topics.iter().map(ToString::to_string).collect();
         let metadata = self.source().await?.look_up(&names).await.map_err(|error| failed(&error))?;
         Ok(metadata.topics.iter().map(|(name, topic)| (name.clone(), source_topic(&metadata, topic))).collect())
     }
 
     /// An error closes the connection, and the next fetch opens another.
-    pub async fn fetch(&self, node: NodeId, reads: Vec<Read>, may_wait: bool) -> Result<Vec<Option<Answer>>, String> {
+    pub(super) async fn fetch(
+        &self,
+        node: NodeId,
+        reads: Vec<Read>,
+        may_wait: bool,
+    ) -> Result<Vec<Option<Answer>>, String> {
         let known = self.connections.lock().remove(&node);
         let (broker, mut session) = match known {
             Some(known) => known,

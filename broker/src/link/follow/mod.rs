@@ -45,7 +45,7 @@ struct Report {
 
 impl Progress {
     /// `None` unless this broker is the link's supervisor.
-    pub fn status(&self, link_id: &[u8]) -> Option<SupervisorStatus> {
+    pub(crate) fn status(&self, link_id: &[u8]) -> Option<SupervisorStatus> {
         let report = Arc::clone(&self.supervised.lock().get(link_id)?.report);
         let report = report.lock();
         let poll_age_ms = report.polled_at.map(|at| at.elapsed().as_millis().try_into().unwrap_or(i64::MAX));

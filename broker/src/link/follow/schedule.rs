@@ -14,11 +14,11 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    pub fn is_due(&self) -> bool {
+    pub(super) fn is_due(&self) -> bool {
         self.due_at.is_none_or(|at| at <= Instant::now())
     }
 
-    pub fn done(&mut self, began: Instant, pause_min: Duration, denials: &Denials) {
+    pub(super) fn done(&mut self, began: Instant, pause_min: Duration, denials: &Denials) {
         let pause = if denials.has_any { RETRY_PAUSE } else { self.pace.pause_after(began.elapsed()) };
         self.due_at = Some(began + pause.max(pause_min));
     }

@@ -44,7 +44,7 @@ pub(super) struct Denials {
 impl<'a> Source<'a> {
     /// # Errors
     /// No broker responds, or another cluster does.
-    pub async fn read(client: &'a Client, link: &v1::LinkRecord) -> Result<Source<'a>, String> {
+    pub(super) async fn read(client: &'a Client, link: &v1::LinkRecord) -> Result<Source<'a>, String> {
         let metadata = client.fetch_all_metadata().await.map_err(unreachable)?;
         check_cluster_id(link, metadata.cluster_id.as_deref())?;
         let topic = |topic: &TopicInfo| SourceTopic {
@@ -57,7 +57,7 @@ impl<'a> Source<'a> {
         Ok(Source { bytes: AtomicUsize::new(bytes.sum()), client, metadata, catalog })
     }
 
-    pub fn take_bytes(&self) -> usize {
+    pub(super) fn take_bytes(&self) -> usize {
         self.bytes.swap(0, Ordering::Relaxed)
     }
 
@@ -69,7 +69,7 @@ impl<'a> Source<'a> {
     ///
     /// # Errors
     /// No broker responds.
-    pub async fn configs(
+    pub(super) async fn configs(
         &self,
         cluster: &ClusterContext,
         names: &[&str],
@@ -110,7 +110,7 @@ impl<'a> Source<'a> {
     ///
     /// # Errors
     /// No broker responds.
-    pub async fn retention(&self, names: &[&str]) -> Result<BTreeSet<[String; 3]>, String> {
+    pub(super) async fn retention(&self, names: &[&str]) -> Result<BTreeSet<[String; 3]>, String> {
         let mut values = BTreeSet::new();
         for (name, entries) in catalog::retention_configs(self.client, names).await.map_err(unreachable)? {
             values.extend(
@@ -125,7 +125,11 @@ impl<'a> Source<'a> {
     ///
     /// # Errors
     /// No broker responds.
-    pub async fn group_settings(&self, reach: &Reach<'_>, denials: &mut Denials) -> Result<SourceSettings, String> {
+    pub(super) async fn group_settings(
+        &self,
+        reach: &Reach<'_>,
+        denials: &mut Denials,
+    ) -> Result<SourceSettings, String> {
         let mut others: Vec<String> = group_settings::owned(reach.local).into_keys().collect();
         if !reach.local.link.groups.is_empty() && !denials.hides_configured_groups {
             for broker in self.metadata.brokers.keys() {
@@ -167,7 +171,7 @@ impl<'a> Source<'a> {
     }
 
     /// The selected groups, and why the list may be incomplete. It asks for those in `held` even if they are not listed.
-    pub async fn groups(
+    pub(super) async fn groups(
         &self,
         selection: &Selection,
         mut held: BTreeMap<String, bool>,
@@ -233,7 +237,7 @@ impl<'a> Source<'a> {
     }
 
     /// The ACLs and quotas that belong here, with a warning for each one and each user that does not carry over.
-    pub async fn items(&self, cluster: &ClusterContext, reach: &Reach<'_>, denials: &mut Denials) -> Wanted {
+    pub(super) async fn items(&self, cluster: &ClusterContext, reach: &Reach<'_>, denials: &mut Denials) -> Wanted {
         let (local, mut wanted) = (reach.local, Wanted::default());
         let has_authorizer = authorizer::is_enabled(&cluster.config.properties);
         if local.link.copies_acls {
@@ -285,7 +289,7 @@ impl<'a> Source<'a> {
     }
 
     /// By name, the topics of the source's links from the cluster `id`. Empty if it has none, or does not show them.
-    pub async fn linked_topics(&self, id: &str, denials: &mut Denials) -> BTreeMap<String, LinkedTopic> {
+    pub(super) async fn linked_topics(&self, id: &str, denials: &mut Denials) -> BTreeMap<String, LinkedTopic> {
         for broker in self.metadata.brokers.keys() {
             match thalweg_calls::link_reports(&self.client.admin(), *broker, "")
                 .await
@@ -305,11 +309,11 @@ impl<'a> Source<'a> {
     }
 
     /// Those of the topics on which the source says that it denies Read.
-    pub async fn unreadable(&self, names: &[&str]) -> Vec<String> {
+    pub(super) async fn unreadable(&self, names: &[&str]) -> Vec<String> {
         catalog::unreadable_topics(self.client, names).await.unwrap_or_default()
     }
 
-    pub async fn log_offsets(&self, names: &[&str], bound: LogBound) -> Ends {
+    pub(super) async fn log_offsets(&self, names: &[&str], bound: LogBound) -> Ends {
         let topics: Vec<&TopicInfo> = names.iter().filter_map(|name| self.metadata.topic(name)).collect();
         self.count(topics.iter().map(|topic| 1 + topic.partitions.len()).sum());
         catalog::log_offsets(self.client, &topics, bound).await

@@ -2,12 +2,12 @@
 
 use core::net::IpAddr;
 
-pub use crate::config::network::narrowest;
+pub(crate) use crate::config::network::narrowest;
 use crate::machine::image::{BrokerImage, Endpoint};
 
 /// How a client reached this broker, which is the only evidence of the networks that it is in.
 #[derive(Clone, Copy, Debug)]
-pub struct Arrival<'a> {
+pub(crate) struct Arrival<'a> {
     pub listener: &'a str,
     /// The client's addresses.
     pub from: &'a [IpAddr],
@@ -20,7 +20,7 @@ impl Arrival<'_> {
     ///
     /// In order of preference: the narrowest rule for the client's address, the address that the broker advertises to
     /// all clients, its address in the network through which the client came, and its first address.
-    pub fn choose<'b>(&self, broker: &'b BrokerImage) -> Option<&'b Endpoint> {
+    pub(crate) fn choose<'b>(&self, broker: &'b BrokerImage) -> Option<&'b Endpoint> {
         self.choose_among(broker, |_| true)
     }
 

@@ -14,14 +14,14 @@ use crate::machine::image::{Image, SharedMap};
 
 /// One broker's settings. The ACLs are in the [`Image`].
 #[derive(Debug)]
-pub struct Authorizer {
+pub(crate) struct Authorizer {
     pub is_enabled: bool,
     super_users: BTreeSet<String>,
     allows_without_acl: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Query<'a> {
+pub(crate) struct Query<'a> {
     pub principal: &'a str,
     pub groups: &'a Groups,
     pub host: IpAddr,
@@ -43,7 +43,7 @@ pub struct Groups {
 
 /// The rule that decides a [`Query`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Decision<'a> {
+pub(crate) enum Decision<'a> {
     SuperUser,
     Disabled,
     NotLoaded,
@@ -56,7 +56,7 @@ pub enum Decision<'a> {
 }
 
 impl Authorizer {
-    pub fn new(properties: &Properties) -> Authorizer {
+    pub(crate) fn new(properties: &Properties) -> Authorizer {
         let super_users = properties.read(keys::SUPER_USERS);
         Authorizer {
             is_enabled: authorizer::is_enabled(properties),
@@ -70,11 +70,11 @@ impl Authorizer {
         self.is_enabled && self.allows_without_acl
     }
 
-    pub fn is_super_user(&self, principal: &str) -> bool {
+    pub(crate) fn is_super_user(&self, principal: &str) -> bool {
         self.super_users.contains(principal)
     }
 
-    pub fn decide<'a>(&self, image: &'a Image, query: Query<'_>) -> Decision<'a> {
+    pub(crate) fn decide<'a>(&self, image: &'a Image, query: Query<'_>) -> Decision<'a> {
         if self.is_super_user(query.principal) {
             return Decision::SuperUser;
         }
@@ -107,7 +107,7 @@ impl Authorizer {
     }
 
     /// Whether the operation is allowed on at least one possible resource of the type (KIP-679). Ignores the query's name.
-    pub fn allows_any(&self, image: &Image, query: Query<'_>) -> bool {
+    pub(crate) fn allows_any(&self, image: &Image, query: Query<'_>) -> bool {
         let allows = |name: &str| self.decide(image, Query { name, ..query }).is_allowed();
         let is_effective = |acl: &Acl| match acl.pattern {
             PatternType::Literal => allows(&acl.name),
@@ -164,7 +164,7 @@ impl Groups {
 }
 
 impl Decision<'_> {
-    pub fn is_allowed(self) -> bool {
+    pub(crate) fn is_allowed(self) -> bool {
         match self {
             Decision::SuperUser | Decision::Disabled | Decision::AllowedWithoutAcl => true,
             Decision::Acl(acl) => acl.permission == Permission::Allow,
@@ -173,7 +173,7 @@ impl Decision<'_> {
     }
 
     /// Denies what is only allowed by default.
-    pub fn explicit(self) -> Self {
+    pub(crate) fn explicit(self) -> Self {
         if matches!(self, Decision::Disabled | Decision::AllowedWithoutAcl) { Decision::NotExplicit } else { self }
     }
 }
@@ -198,7 +198,7 @@ impl fmt::Display for Decision<'_> {
 
 /// ACLs by resource and principal, so that a decision reads only those that can apply. Clones share unchanged entries.
 #[derive(Clone, Debug, Default)]
-pub struct AclIndex {
+pub(crate) struct AclIndex {
     patterns: BTreeMap<(ResourceType, PatternType), Names>,
 }
 
@@ -208,7 +208,7 @@ type Names = SharedMap<Arc<[u8]>, Rules>;
 type Rules = SharedMap<Arc<str>, Vec<(Arc<Acl>, Option<Hosts>)>>;
 
 impl AclIndex {
-    pub fn set(&mut self, acl: Acl, is_present: bool) {
+    pub(crate) fn set(&mut self, acl: Acl, is_present: bool) {
         let names = self.patterns.entry((acl.resource_type, acl.pattern)).or_default();
         let mut rules = names.get(acl.name.as_bytes()).cloned().unwrap_or_default();
         let mut entries = rules.get(acl.principal.as_str()).cloned().unwrap_or_default();
@@ -231,7 +231,7 @@ impl AclIndex {
     }
 
     /// The ACLs of one resource pattern are adjacent.
-    pub fn iter(&self) -> impl Iterator<Item = &Acl> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Acl> {
         self.rule_sets().flat_map(|rules| rules.values().flatten()).map(|(acl, _)| &**acl)
     }
 

@@ -6,13 +6,13 @@ use thalweg_inspect::report::ClientReport;
 
 /// Connection counts by software and version, since the broker started.
 #[derive(Debug, Default)]
-pub struct ClientKinds {
+pub(crate) struct ClientKinds {
     counts: BTreeMap<(String, String), u64>,
 }
 
 impl ClientKinds {
     /// Counts a connection's client. Clients choose the names, so beyond a limit only known names are counted.
-    pub fn note(&mut self, software: &str, version: &str) {
+    pub(crate) fn note(&mut self, software: &str, version: &str) {
         let key = (shortened(software), shortened(version));
         if self.counts.len() < KINDS_MAX || self.counts.contains_key(&key) {
             let count = self.counts.entry(key).or_default();
@@ -20,7 +20,7 @@ impl ClientKinds {
         }
     }
 
-    pub fn report(&self) -> Vec<ClientReport> {
+    pub(crate) fn report(&self) -> Vec<ClientReport> {
         let report = |((software, version), count): (&(String, String), &u64)| ClientReport {
             software: software.clone(),
             version: version.clone(),

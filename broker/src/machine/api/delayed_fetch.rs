@@ -7,7 +7,7 @@
 
 /// Counts the bytes that are available to a waiting fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Delayed {
+pub(crate) struct Delayed {
     min_bytes: u64,
     /// By the partition's index in the fetch.
     available: Vec<u64>,
@@ -16,14 +16,14 @@ pub struct Delayed {
 
 impl Delayed {
     /// `available` holds each partition's bytes at the time that the fetch was parked.
-    pub fn new(min_bytes: u64, available: Vec<u64>) -> Delayed {
+    pub(crate) fn new(min_bytes: u64, available: Vec<u64>) -> Delayed {
         let total = available.iter().sum();
         Delayed { min_bytes, available, total }
     }
 
     /// Updates one partition's bytes. `None` means that it cannot be read, which the client must learn at once.
     /// Returns whether to respond now.
-    pub fn looked(&mut self, index: usize, bytes: Option<u64>) -> bool {
+    pub(crate) fn looked(&mut self, index: usize, bytes: Option<u64>) -> bool {
         let Some(bytes) = bytes else { return true };
         if let Some(available) = self.available.get_mut(index) {
             self.total = self.total - *available + bytes;
@@ -32,7 +32,7 @@ impl Delayed {
         self.is_ready()
     }
 
-    pub fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         self.total >= self.min_bytes
     }
 }

@@ -23,12 +23,12 @@ pub(crate) struct GroupConfig<'a> {
 }
 
 impl<'a> GroupConfig<'a> {
-    pub fn new(image: &'a Image, properties: &'a Properties, node: NodeId, group_id: &str) -> GroupConfig<'a> {
+    pub(crate) fn new(image: &'a Image, properties: &'a Properties, node: NodeId, group_id: &str) -> GroupConfig<'a> {
         GroupConfig { image, properties, node, own: image.group_configs.get(group_id).map(Arc::as_ref) }
     }
 
     /// The group's own value, or else this broker's.
-    pub fn read<T: Value>(&self, key: GroupKey<T>) -> T::Read<'a> {
+    pub(crate) fn read<T: Value>(&self, key: GroupKey<T>) -> T::Read<'a> {
         match self.own.and_then(|own| own.get(key.name)) {
             Some(text) => T::parse(text).unwrap_or_default(),
             None => self.of_broker(key.definition),
@@ -36,22 +36,22 @@ impl<'a> GroupConfig<'a> {
     }
 
     /// The value in effect on this broker. Values are checked when they are set.
-    pub fn of_broker<T: Value>(&self, key: Key<T>) -> T::Read<'a> {
+    pub(crate) fn of_broker<T: Value>(&self, key: Key<T>) -> T::Read<'a> {
         T::parse(self.text_of_broker(key.property)).unwrap_or_default()
     }
 
-    pub fn text_of_broker(&self, property: &Property) -> &'a str {
+    pub(crate) fn text_of_broker(&self, property: &Property) -> &'a str {
         let scopes = [ConfigScope::Broker(self.node), ConfigScope::BrokerDefault];
         let dynamic = scopes.iter().find_map(|scope| self.image.overrides(scope).get(property.name));
         dynamic.map_or_else(|| self.properties.text_of(property), String::as_str)
     }
 
     /// The assignors that members may ask for. The first is the default.
-    pub fn assignors(&self) -> impl Iterator<Item = Assignor> {
+    pub(crate) fn assignors(&self) -> impl Iterator<Item = Assignor> {
         self.of_broker(keys::GROUP_CONSUMER_ASSIGNORS).split(',').filter_map(|name| Assignor::from_name(name.trim()))
     }
 
-    pub fn consumer_settings(&self) -> ConsumerSettings {
+    pub(crate) fn consumer_settings(&self) -> ConsumerSettings {
         let number = |key: GroupKey<i64>| u32::try_from(self.read(key)).unwrap_or(u32::MAX);
         let policy = self.of_broker(keys::GROUP_CONSUMER_MIGRATION_POLICY);
         let allows = |direction| policy.eq_ignore_ascii_case("bidirectional") || policy.eq_ignore_ascii_case(direction);
@@ -69,7 +69,7 @@ impl<'a> GroupConfig<'a> {
         }
     }
 
-    pub fn streams_settings(&self) -> StreamsSettings {
+    pub(crate) fn streams_settings(&self) -> StreamsSettings {
         let number = |key: GroupKey<i64>| u32::try_from(self.read(key)).unwrap_or(u32::MAX);
         let tags = self.read(group_keys::STREAMS_RACK_AWARE_ASSIGNMENT_TAGS).split(',').map(str::trim);
         StreamsSettings {
@@ -83,21 +83,21 @@ impl<'a> GroupConfig<'a> {
     }
 
     /// Zero if a closed connection never shortens a session. A value of -1 passes the choice on to the next wider scope.
-    pub fn disconnect_grace(&self) -> Duration {
+    pub(crate) fn disconnect_grace(&self) -> Duration {
         let key = group_keys::CONSUMER_DISCONNECT_GRACE_MS;
         let default_ms = self.of_broker(keys::GROUP_CONSUMER_DEFAULT_DISCONNECT_GRACE_MS);
         let scopes = [self.read(key), self.of_broker(key.definition), default_ms];
         Duration::from_millis(scopes.into_iter().find_map(|ms| u64::try_from(ms).ok()).unwrap_or(0))
     }
 
-    pub fn heartbeat_interval_ms(&self, timing: Timing) -> i32 {
+    pub(crate) fn heartbeat_interval_ms(&self, timing: Timing) -> i32 {
         let (interval_ms, timeout_ms) = (self.read(timing.interval), self.read(timing.timeout));
         // Node properties are set one by one, so they can contradict each other.
         i32::try_from(if interval_ms < timeout_ms { interval_ms } else { timeout_ms / 3 }).unwrap_or(i32::MAX)
     }
 
     /// Checks a new value of a group key. `None` is a deletion.
-    pub fn check_value(&self, key: &str, value: Option<&str>) -> Result<(), String> {
+    pub(crate) fn check_value(&self, key: &str, value: Option<&str>) -> Result<(), String> {
         let Some(definition) = groups::definition(key) else {
             let key = prefix(key, KEY_BYTES_MAX);
             let nearest = groups::keys().max_by_key(|known| properties::likeness(key, known)).unwrap_or_default();
@@ -130,7 +130,7 @@ impl<'a> GroupConfig<'a> {
     }
 
     /// Checks that a group's own values fit together.
-    pub fn check_combination(&self, own: &BTreeMap<String, String>) -> Result<(), String> {
+    pub(crate) fn check_combination(&self, own: &BTreeMap<String, String>) -> Result<(), String> {
         let config = GroupConfig { own: Some(own), ..*self };
         for Timing { interval, timeout } in [Timing::CONSUMER, Timing::SHARE, Timing::STREAMS] {
             let is_set = own.contains_key(interval.name) || own.contains_key(timeout.name);
@@ -154,13 +154,13 @@ pub(crate) struct Timing {
 }
 
 impl Timing {
-    pub const CONSUMER: Timing = Timing {
+    pub(crate) const CONSUMER: Timing = Timing {
         interval: group_keys::CONSUMER_HEARTBEAT_INTERVAL_MS,
         timeout: group_keys::CONSUMER_SESSION_TIMEOUT_MS,
     };
-    pub const SHARE: Timing =
+    pub(crate) const SHARE: Timing =
         Timing { interval: group_keys::SHARE_HEARTBEAT_INTERVAL_MS, timeout: group_keys::SHARE_SESSION_TIMEOUT_MS };
-    pub const STREAMS: Timing =
+    pub(crate) const STREAMS: Timing =
         Timing { interval: group_keys::STREAMS_HEARTBEAT_INTERVAL_MS, timeout: group_keys::STREAMS_SESSION_TIMEOUT_MS };
 }
 

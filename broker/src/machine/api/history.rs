@@ -7,7 +7,7 @@ use thalweg_inspect::history::{GroupLag, ThroughputSample};
 use thalweg_model::collect::CollectTree;
 
 #[derive(Debug, Default)]
-pub struct History {
+pub(crate) struct History {
     totals: Option<Totals>,
     throughput: VecDeque<ThroughputSample>,
     /// The newest measurement.
@@ -17,7 +17,7 @@ pub struct History {
 
 /// The broker's counters at one time.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Totals {
+pub(crate) struct Totals {
     pub time_ms: i64,
     pub bytes_in: u64,
     pub bytes_out: u64,
@@ -25,7 +25,7 @@ pub struct Totals {
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct GroupTopic {
+pub(crate) struct GroupTopic {
     pub group: String,
     pub topic: String,
 }
@@ -39,7 +39,7 @@ struct LagSample {
 
 impl History {
     /// Stores a sample at the first call in each interval.
-    pub fn record_totals(&mut self, now: Totals) {
+    pub(crate) fn record_totals(&mut self, now: Totals) {
         let time_ms = round_down(now.time_ms, THROUGHPUT_INTERVAL_MS);
         if self.totals.is_some_and(|before| round_down(before.time_ms, THROUGHPUT_INTERVAL_MS) == time_ms) {
             return;
@@ -57,16 +57,16 @@ impl History {
         });
     }
 
-    pub fn throughput(&self) -> &VecDeque<ThroughputSample> {
+    pub(crate) fn throughput(&self) -> &VecDeque<ThroughputSample> {
         &self.throughput
     }
 
-    pub fn is_lag_sample_due(&self, now_ms: i64) -> bool {
+    pub(crate) fn is_lag_sample_due(&self, now_ms: i64) -> bool {
         self.lag_samples.back().is_none_or(|last| last.time_ms != round_down(now_ms, LAG_INTERVAL_MS))
     }
 
     /// Replaces the current lags, and stores a sample if one is due. `measured` has an item for each partition.
-    pub fn record_lags(&mut self, now_ms: i64, measured: impl Iterator<Item = (GroupTopic, GroupLag)>) {
+    pub(crate) fn record_lags(&mut self, now_ms: i64, measured: impl Iterator<Item = (GroupTopic, GroupLag)>) {
         let before = std::mem::take(&mut self.lags);
         for (key, lag) in measured {
             let key = before.get_key_value(&key).map_or_else(|| Arc::new(key), |(known, _)| Arc::clone(known));
@@ -87,7 +87,7 @@ impl History {
     }
 
     /// The current lag by group, over the wanted topics.
-    pub fn lags(&self, is_wanted: impl Fn(&GroupTopic) -> bool) -> BTreeMap<&str, GroupLag> {
+    pub(crate) fn lags(&self, is_wanted: impl Fn(&GroupTopic) -> bool) -> BTreeMap<&str, GroupLag> {
         let mut groups: BTreeMap<&str, GroupLag> = BTreeMap::new();
         for (key, lag) in self.lags.iter().filter(|(key, _)| is_wanted(key)) {
             groups.entry(&key.group).or_default().merge(*lag);
@@ -96,7 +96,7 @@ impl History {
     }
 
     /// The sum of the wanted lags by time.
-    pub fn lag_history(&self, is_wanted: impl Fn(&GroupTopic) -> bool) -> BTreeMap<i64, GroupLag> {
+    pub(crate) fn lag_history(&self, is_wanted: impl Fn(&GroupTopic) -> bool) -> BTreeMap<i64, GroupLag> {
         let sum = |sample: &LagSample| {
             let mut sum = GroupLag::default();
             sample.lags.iter().filter(|(key, _)| is_wanted(key)).for_each(|(_, lag)| sum.merge(*lag));
@@ -110,7 +110,7 @@ fn round_down(time_ms: i64, interval_ms: i64) -> i64 {
     time_ms - time_ms.rem_euclid(interval_ms)
 }
 
-pub const THROUGHPUT_INTERVAL_MS: i64 = 10_000;
+pub(crate) const THROUGHPUT_INTERVAL_MS: i64 = 10_000;
 const LAG_INTERVAL_MS: i64 = 60_000;
 const KEPT_MS: i64 = 3_600_000;
 /// Over all samples; 24 bytes each.

@@ -1,9 +1,9 @@
 //! Decisions of the request handlers.
 
-pub mod addresses;
+pub(crate) mod addresses;
 pub(crate) mod authorizer;
-pub mod clients;
-pub mod delayed_fetch;
+pub(crate) mod clients;
+pub(crate) mod delayed_fetch;
 pub(crate) mod error_codes;
 pub mod fetch_session;
 pub(crate) mod group_config;

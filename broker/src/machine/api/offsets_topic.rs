@@ -2,7 +2,7 @@
 //!
 //! See docs/internals/decisions/0013.
 
-pub mod format;
+pub(crate) mod format;
 
 use std::collections::BTreeMap;
 
@@ -13,17 +13,17 @@ use self::format::Entry;
 use crate::machine::image::{ConfigScope, Image};
 
 /// Only the brokers may create a topic of this name.
-pub const NAME: &str = "__consumer_offsets";
+pub(crate) const NAME: &str = "__consumer_offsets";
 
 /// Whether `name` is this topic and the brokers write it. An ordinary topic that has the name from an earlier release is left alone.
-pub fn is_managed(image: &Image, name: &str) -> bool {
+pub(crate) fn is_managed(image: &Image, name: &str) -> bool {
     let policy = || image.overrides(&ConfigScope::Topic(NAME.to_owned())).get(POLICY.0);
     name == NAME
         && image.topic(NAME).is_some_and(|topic| topic.partitions.len() == 1)
         && policy().is_some_and(|policy| policy == POLICY.1)
 }
 
-pub fn new_topic() -> v1::NewTopic {
+pub(crate) fn new_topic() -> v1::NewTopic {
     // Small segments keep the uncompacted part short. A crash must not lose records, because their offsets would be used again.
     let configs = [POLICY, ("segment.bytes", SIZE), ("max.message.bytes", SIZE), ("durability", "flushed")];
     v1::NewTopic {
@@ -37,11 +37,11 @@ pub fn new_topic() -> v1::NewTopic {
 
 /// The keys that have a value in the log and that the coordinator has not named yet. It keeps hashes: about 40 bytes a key.
 #[derive(Debug, Default)]
-pub struct Unconfirmed(BTreeMap<(u64, u64), u64>);
+pub(crate) struct Unconfirmed(BTreeMap<(u64, u64), u64>);
 
 impl Unconfirmed {
     /// Takes the records of the log, in order.
-    pub fn read(&mut self, key: &[u8], value: Option<&[u8]>) {
+    pub(crate) fn read(&mut self, key: &[u8], value: Option<&[u8]>) {
         match value.filter(|_| format::is_key(key)) {
             Some(value) => self.0.insert(hash(key), hash(value).0),
             None => self.0.remove(&hash(key)),
@@ -49,17 +49,17 @@ impl Unconfirmed {
     }
 
     /// Confirms the entry's key. Returns whether the log has the entry's value already.
-    pub fn confirm(&mut self, entry: &Entry) -> bool {
+    pub(crate) fn confirm(&mut self, entry: &Entry) -> bool {
         let logged = if self.is_empty() { None } else { self.0.remove(&hash(&entry.key)) };
         logged.is_some_and(|logged| entry.value.as_ref().is_some_and(|value| hash(value).0 == logged))
     }
 
     /// After the first round, the remaining keys were deleted. True once for each of them.
-    pub fn take_deleted(&mut self, key: &[u8]) -> bool {
+    pub(crate) fn take_deleted(&mut self, key: &[u8]) -> bool {
         self.0.remove(&hash(key)).is_some()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
@@ -68,7 +68,7 @@ fn hash(bytes: &[u8]) -> (u64, u64) {
     SipHasher13::new().hash(bytes).as_u64()
 }
 
-pub const READ_ONLY: &str = "__consumer_offsets is read-only: the brokers create it when a client asks for its metadata, and \
+pub(crate) const READ_ONLY: &str = "__consumer_offsets is read-only: the brokers create it when a client asks for its metadata, and \
                              copy the groups' offsets into it; to change an offset, use `thalweg group seek`";
 const POLICY: (&str, &str) = ("cleanup.policy", "compact");
 /// Twice the largest record of a group.

@@ -16,7 +16,7 @@ use crate::machine::image::SharedMap;
 
 /// The cluster's quotas by user, then by client id.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct QuotaTable(Level<Level<Values>>);
+pub(crate) struct QuotaTable(Level<Level<Values>>);
 
 type Values = BTreeMap<QuotaKey, f64>;
 
@@ -30,7 +30,7 @@ struct Level<T> {
 
 /// The quota that applies to one client.
 #[derive(Clone, Copy, Debug)]
-pub struct Limit<'a> {
+pub(crate) struct Limit<'a> {
     key: QuotaKey,
     /// Bytes, or seconds of a thread.
     per_second: f64,
@@ -49,7 +49,7 @@ enum Match<'a> {
 /// One token bucket for each group of clients that shares a quota. As in Kafka, usage is forgotten after [`WINDOW_COUNT`] windows,
 /// also if the pause that it caused was longer: the client may have left, and others would pay for it.
 #[derive(Debug)]
-pub struct QuotaBuckets {
+pub(crate) struct QuotaBuckets {
     /// By a keyed hash, because a client id can have 32 KiB. A missing bucket is full.
     buckets: BTreeMap<u64, Bucket>,
     hasher: SipHasher13,
@@ -75,7 +75,7 @@ struct Usage {
 }
 
 impl QuotaTable {
-    pub fn apply(&mut self, record: &QuotaRecord) {
+    pub(crate) fn apply(&mut self, record: &QuotaRecord) {
         let (Some(key), entity) = (QuotaKey::from_name(&record.key), record.entity()) else { return };
         self.0.update(entity.user, |of_user| {
             of_user.update(entity.client_id, |values| {
@@ -85,11 +85,11 @@ impl QuotaTable {
         });
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == QuotaTable::default()
     }
 
-    pub fn entries(&self) -> impl Iterator<Item = (QuotaEntity, &Values)> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (QuotaEntity, &Values)> {
         self.0.iter().flat_map(|(user, of_user)| {
             let set = of_user.iter().filter(|(_, values)| !values.is_empty());
             set.map(move |(client_id, values)| (QuotaEntity { user: user.clone(), client_id }, values))
@@ -102,7 +102,7 @@ impl QuotaTable {
     }
 
     /// The most specific value of `key`. The user counts before the client id (KIP-55).
-    pub fn limit<'a>(&self, key: QuotaKey, user: &'a str, client_id: &'a str) -> Option<Limit<'a>> {
+    pub(crate) fn limit<'a>(&self, key: QuotaKey, user: &'a str, client_id: &'a str) -> Option<Limit<'a>> {
         let unit = if key == QuotaKey::RequestPercentage { 0.01 } else { 1.0 };
         self.0.matching(user).find_map(|(user, of_user)| {
             let mut found = of_user.matching(client_id);
@@ -152,13 +152,13 @@ impl<T: Clone + Default + PartialEq> Level<T> {
 
 impl QuotaBuckets {
     /// `hash_key` must be secret, so that no client can choose a name that shares another's bucket.
-    pub fn new(window: Duration, hash_key: &[u8; 16]) -> QuotaBuckets {
+    pub(crate) fn new(window: Duration, hash_key: &[u8; 16]) -> QuotaBuckets {
         let hasher = SipHasher13::new_with_key(hash_key);
         QuotaBuckets { buckets: BTreeMap::new(), hasher, window, swept_at: MonoTime::ZERO }
     }
 
     /// Counts `amount`, in bytes or seconds, and returns how long the client must pause.
-    pub fn charge(&mut self, now: MonoTime, limit: Limit<'_>, amount: f64) -> Duration {
+    pub(crate) fn charge(&mut self, now: MonoTime, limit: Limit<'_>, amount: f64) -> Duration {
         let window = self.window;
         if now.since(self.swept_at) >= SWEEP_INTERVAL {
             self.buckets.retain(|_, bucket| bucket.advanced(now, window).used > 0.0);
@@ -180,7 +180,7 @@ impl QuotaBuckets {
     }
 
     /// How many bytes the next fetch may return. Small responses keep the pauses short.
-    pub fn allowance(&self, now: MonoTime, limit: Limit<'_>) -> usize {
+    pub(crate) fn allowance(&self, now: MonoTime, limit: Limit<'_>) -> usize {
         let used =
             self.buckets.get(&self.bucket_id(limit)).map_or(0.0, |bucket| bucket.advanced(now, self.window).used);
         ((self.capacity(limit) - used).max(0.0) + limit.per_second * OVERDRAFT_SECONDS).ceil() as usize
@@ -206,7 +206,7 @@ impl QuotaBuckets {
 
 impl Limit<'_> {
     /// How long `amount` takes at this rate.
-    pub fn time_for(&self, amount: f64) -> Duration {
+    pub(crate) fn time_for(&self, amount: f64) -> Duration {
         Duration::try_from_secs_f64(amount / self.per_second).unwrap_or(PAUSE_MAX).min(PAUSE_MAX)
     }
 }

@@ -9,7 +9,7 @@ use thalweg_model::{ErrorCode, MonoTime};
 
 /// One refused request, or the part of one that concerns a topic.
 #[derive(Clone, Copy, Debug)]
-pub struct Refusal<'a> {
+pub(crate) struct Refusal<'a> {
     pub cause: RefusalCause,
     /// Empty if the refusal concerns no topic.
     pub topic: &'a str,
@@ -19,7 +19,7 @@ pub struct Refusal<'a> {
 
 /// Clients choose the names in it, so both their length and their number are bounded.
 #[derive(Debug, Default)]
-pub struct RefusalTable {
+pub(crate) struct RefusalTable {
     entries: BTreeMap<Key, Entry>,
 }
 
@@ -41,7 +41,7 @@ struct Entry {
 
 impl RefusalTable {
     /// Counts a refusal. Returns its entry if that is due to be logged: at first, and then once a minute.
-    pub fn note(&mut self, now: MonoTime, refusal: Refusal<'_>) -> Option<RefusedRequests> {
+    pub(crate) fn note(&mut self, now: MonoTime, refusal: Refusal<'_>) -> Option<RefusedRequests> {
         let shortened = |text| prefix(text, TEXT_BYTES_MAX).to_owned();
         let key = Key { cause: refusal.cause, topic: shortened(refusal.topic), client: shortened(refusal.client) };
         if self.entries.len() == ENTRIES_MAX && !self.entries.contains_key(&key) {
@@ -59,7 +59,7 @@ impl RefusalTable {
         })
     }
 
-    pub fn recent(&self, now: MonoTime) -> Vec<RefusedRequests> {
+    pub(crate) fn recent(&self, now: MonoTime) -> Vec<RefusedRequests> {
         let recent = self.entries.iter().filter(|(_, entry)| entry.is_recent(now));
         recent.map(|(key, entry)| entry.report(key, now)).collect()
     }
@@ -90,7 +90,7 @@ impl Entry {
 }
 
 /// Whether this error of a produced batch needs a change in its producer.
-pub fn is_producer_fault(error: ErrorCode) -> bool {
+pub(crate) fn is_producer_fault(error: ErrorCode) -> bool {
     // Producers get these in the course of a failover, and recover.
     let is_routine = matches!(
         error,

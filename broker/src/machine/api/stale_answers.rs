@@ -13,7 +13,7 @@ pub(crate) struct StaleAnswers(Option<MonoTime>);
 
 impl StaleAnswers {
     /// Notes a Metadata request, and returns whether the connection ends instead of an answer.
-    pub fn closes(&mut self, now: MonoTime, is_stale: bool) -> bool {
+    pub(crate) fn closes(&mut self, now: MonoTime, is_stale: bool) -> bool {
         self.0 = self.0.or(Some(now)).filter(|_| is_stale);
         self.0.is_some_and(|first| now.since(first) >= STALE_TIME_MAX)
     }

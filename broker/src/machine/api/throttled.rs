@@ -12,7 +12,7 @@ use thalweg_model::quota::QuotaKey;
 pub(crate) struct ThrottledUsers(BTreeMap<(String, QuotaKey), (Duration, MonoTime)>);
 
 impl ThrottledUsers {
-    pub fn note(&mut self, now: MonoTime, user: &str, key: QuotaKey, pause: Duration) {
+    pub(crate) fn note(&mut self, now: MonoTime, user: &str, key: QuotaKey, pause: Duration) {
         let id = (format!("{user:.USER_CHARS_MAX$}"), key);
         let before = self.0.remove(&id).filter(|(_, at)| now.since(*at) < KEPT_FOR);
         if self.0.len() >= ENTRIES_MAX
@@ -23,7 +23,7 @@ impl ThrottledUsers {
         self.0.insert(id, (before.map_or(pause, |(sum, _)| sum.saturating_add(pause)), now));
     }
 
-    pub fn recent(&self, now: MonoTime) -> Vec<ThrottledUser> {
+    pub(crate) fn recent(&self, now: MonoTime) -> Vec<ThrottledUser> {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let recent = self.0.iter().filter(|(_, (_, at))| now.since(*at) < KEPT_FOR);
         let users = recent.map(|((user, key), (sum, at))| ThrottledUser {

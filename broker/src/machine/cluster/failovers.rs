@@ -23,7 +23,7 @@ pub(crate) struct Failover {
 
 impl Failover {
     /// `None` if no leader was lost. `is_silent` tells whether clients may still be waiting for a lost broker.
-    pub fn between(
+    pub(crate) fn between(
         now: MonoTime,
         before: &Image,
         after: &Image,
@@ -47,7 +47,7 @@ impl Failover {
         (!partitions.is_empty()).then_some(Failover { at: now, partitions })
     }
 
-    pub fn is_recent(&self, now: MonoTime) -> bool {
+    pub(crate) fn is_recent(&self, now: MonoTime) -> bool {
         now.since(self.at) < CLIENT_TIMEOUT_MAX
     }
 }
@@ -77,13 +77,13 @@ struct Open {
 }
 
 impl Prompts {
-    pub fn set_library(&mut self, library: Library) {
+    pub(crate) fn set_library(&mut self, library: Library) {
         self.library = library;
     }
 
     /// Learns of new `failovers`, which are in the order of time. `next_turn` counts the consumers that have learned of one.
     /// Returns whether a turn has come.
-    pub fn advance(&mut self, now: MonoTime, failovers: &[Arc<Failover>], next_turn: impl Fn() -> u32) -> bool {
+    pub(crate) fn advance(&mut self, now: MonoTime, failovers: &[Arc<Failover>], next_turn: impl Fn() -> u32) -> bool {
         if !self.library.gains_from_prompt {
             return false;
         }
@@ -100,19 +100,19 @@ impl Prompts {
         self.open.iter_mut().filter_map(|open| open.turn_at.take_if(|at| *at <= now)).count() > 0
     }
 
-    pub fn next_turn_at(&self) -> Option<MonoTime> {
+    pub(crate) fn next_turn_at(&self) -> Option<MonoTime> {
         self.open.iter().filter_map(|open| open.turn_at).min()
     }
 
     /// Shortens the wait of a fetch by an affected consumer. It can ask for a partition that has moved here only in its next
     /// fetch. franz-go reconnects after new metadata, and would first wait 5 s for its other partitions.
-    pub fn limit_wait(&self, wait: Duration) -> Duration {
+    pub(crate) fn limit_wait(&self, wait: Duration) -> Duration {
         let is_affected = self.open.iter().any(|open| open.seen.len() > open.found.len());
         if is_affected { wait.min(AFFECTED_WAIT_MAX) } else { wait }
     }
 
     /// Chooses the partitions of a fetch that get a prompt.
-    pub fn take(&mut self, fetched: impl Iterator<Item = PartitionId> + Clone) -> BTreeSet<PartitionId> {
+    pub(crate) fn take(&mut self, fetched: impl Iterator<Item = PartitionId> + Clone) -> BTreeSet<PartitionId> {
         let mut prompted = BTreeSet::new();
         for Open { failover, may_prompt, seen, found, .. } in self.open.iter_mut().filter(|open| open.turn_at.is_none())
         {

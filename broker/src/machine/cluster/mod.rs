@@ -6,4 +6,4 @@ pub(crate) mod quorum_survey;
 pub mod reach;
 pub(crate) mod routes;
 pub(crate) mod saturation;
-pub mod suspects;
+pub(crate) mod suspects;

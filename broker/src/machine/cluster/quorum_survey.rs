@@ -9,10 +9,10 @@ use thalweg_inspect::health::{MemberHealth, MemberState, QuorumReport};
 use thalweg_proto::v1::{CoordinatorNode, DescribeCoordinatorsResponse};
 
 /// The responses of one round, by the address that was queried.
-pub type Responses = BTreeMap<String, DescribeCoordinatorsResponse>;
+pub(crate) type Responses = BTreeMap<String, DescribeCoordinatorsResponse>;
 
 #[derive(Debug, Default)]
-pub struct Survey {
+pub(crate) struct Survey {
     /// The leader's term, and its log end (exclusive) when it was first seen.
     target: Option<(u64, u64)>,
     first_positions: BTreeMap<u64, u64>,
@@ -20,7 +20,7 @@ pub struct Survey {
 
 impl Survey {
     /// The state after a round that began `elapsed_ms` after the first, and whether waiting longer is pointless.
-    pub fn observe(&mut self, responses: &Responses, elapsed_ms: u64) -> (QuorumReport, bool) {
+    pub(crate) fn observe(&mut self, responses: &Responses, elapsed_ms: u64) -> (QuorumReport, bool) {
         let Some(newest) = responses.values().max_by_key(|response| (response.term, response.last_applied)) else {
             return (QuorumReport::default(), true);
         };
@@ -63,11 +63,14 @@ impl Survey {
 }
 
 /// Voters and learners.
-pub fn members(response: &DescribeCoordinatorsResponse) -> impl Iterator<Item = &CoordinatorNode> {
+pub(crate) fn members(response: &DescribeCoordinatorsResponse) -> impl Iterator<Item = &CoordinatorNode> {
     response.nodes.iter().filter(|node| !node.spare)
 }
 
-pub fn response_of<'a>(responses: &'a Responses, node: &CoordinatorNode) -> Option<&'a DescribeCoordinatorsResponse> {
+pub(crate) fn response_of<'a>(
+    responses: &'a Responses,
+    node: &CoordinatorNode,
+) -> Option<&'a DescribeCoordinatorsResponse> {
     let by_address = || responses.get(&node.address).filter(|response| response.responder_id == 0);
     responses.values().find(|response| response.responder_id == node.id).or_else(by_address)
 }

@@ -9,7 +9,7 @@ use crate::machine::image::{BrokerImage, Endpoint};
 
 /// Where a broker has proved its identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Route {
+pub(crate) struct Route {
     /// The route ends with this registration.
     pub broker_epoch: BrokerEpoch,
     pub endpoint: Endpoint,
@@ -19,7 +19,12 @@ pub struct Route {
 
 impl Route {
     /// A better endpoint than `guess` for a client that reached this broker at `arrival`: one that works from there.
-    pub fn correct<'b>(&self, broker: &'b BrokerImage, guess: &Endpoint, arrival: IpAddr) -> Option<&'b Endpoint> {
+    pub(crate) fn correct<'b>(
+        &self,
+        broker: &'b BrokerImage,
+        guess: &Endpoint,
+        arrival: IpAddr,
+    ) -> Option<&'b Endpoint> {
         let arrival = arrival.to_canonical();
         if guess.network?.contains(arrival) || !(arrival == self.local || arrival.is_loopback()) {
             return None;
@@ -29,7 +34,7 @@ impl Route {
 }
 
 /// The endpoints to try, best first. A configured one has no alternative.
-pub fn candidates(
+pub(crate) fn candidates(
     broker: &BrokerImage,
     preferred: &Endpoint,
     verified: Option<&Endpoint>,
@@ -45,7 +50,7 @@ pub fn candidates(
 }
 
 /// Whether a connection to `endpoint` would arrive at this machine's listener that is bound to `bound`.
-pub fn leads_to(endpoint: &Endpoint, bound: SocketAddr, own_addresses: &[IpAddr]) -> bool {
+pub(crate) fn leads_to(endpoint: &Endpoint, bound: SocketAddr, own_addresses: &[IpAddr]) -> bool {
     // A configured address may be forwarded.
     let covers = |host| endpoint.network.is_some() && bound.ip().is_unspecified() && own_addresses.contains(&host);
     endpoint.port == bound.port() && endpoint.host.parse().is_ok_and(|host: IpAddr| host == bound.ip() || covers(host))

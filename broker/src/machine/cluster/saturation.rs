@@ -27,7 +27,7 @@ struct Entry {
 
 impl Contention {
     /// Work has waited for `duration`, until `now`.
-    pub fn waited(&mut self, now: MonoTime, resource: Resource, subject: &str, duration: Duration) {
+    pub(crate) fn waited(&mut self, now: MonoTime, resource: Resource, subject: &str, duration: Duration) {
         self.advance(now);
         let waits = (1 << (duration.as_secs().min(WINDOW_SECONDS - 1) + 1)) - 1;
         match self.entry(resource, subject) {
@@ -40,7 +40,7 @@ impl Contention {
     }
 
     /// Ignored unless work has waited for the resource.
-    pub fn used(&mut self, resource: Resource, subject: &str, amount: u64, client: impl FnOnce() -> String) {
+    pub(crate) fn used(&mut self, resource: Resource, subject: &str, amount: u64, client: impl FnOnce() -> String) {
         let Some(entry) = self.entry(resource, subject) else { return };
         entry.use_total += amount;
 
@@ -53,11 +53,11 @@ impl Contention {
         *clients.entry(client).or_default() += amount;
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    pub fn saturated(&mut self, now: MonoTime) -> Vec<Saturated> {
+    pub(crate) fn saturated(&mut self, now: MonoTime) -> Vec<Saturated> {
         self.advance(now);
         let is_saturated = |entry: &&Entry| u64::from(entry.waits.count_ones()) > WINDOW_SECONDS / 2;
         self.entries.iter().filter(is_saturated).map(Entry::report).collect()

@@ -31,12 +31,12 @@ pub(crate) struct Edits {
 
 impl Edits {
     /// Rises with every edit.
-    pub fn version(&self) -> u64 {
+    pub(crate) fn version(&self) -> u64 {
         self.version
     }
 
     /// `None` if the list does not reach back that far.
-    pub fn since(&self, version: u64) -> Option<BTreeSet<&Edit>> {
+    pub(crate) fn since(&self, version: u64) -> Option<BTreeSet<&Edit>> {
         (self.first()..=self.version)
             .contains(&version)
             .then(|| self.recent.range(version..).map(|(_, edit)| edit).collect())

@@ -25,7 +25,12 @@ struct Spare {
 
 impl Spares {
     /// Every change to a partition of the builder's image must go through here.
-    pub fn set_partition(&mut self, topic: &mut Arc<TopicImage>, index: PartitionIndex, partition: PartitionImage) {
+    pub(super) fn set_partition(
+        &mut self,
+        topic: &mut Arc<TopicImage>,
+        index: PartitionIndex,
+        partition: PartitionImage,
+    ) {
         if Arc::get_mut(topic).is_none() && topic.partitions.len() >= TOPIC_PARTITIONS_MIN {
             let next = self.take(topic.id).and_then(|spare| spare.updated(topic));
             let next = next.unwrap_or_else(|| Arc::new(TopicImage::clone(topic)));
@@ -37,7 +42,7 @@ impl Spares {
         }
     }
 
-    pub fn forget(&mut self, id: TopicId) {
+    pub(super) fn forget(&mut self, id: TopicId) {
         self.take(id);
     }
 

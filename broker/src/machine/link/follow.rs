@@ -66,7 +66,7 @@ pub(crate) struct LocalTopic {
 }
 
 impl Local {
-    pub fn of(image: Arc<Image>, link: Arc<v1::LinkRecord>) -> Local {
+    pub(crate) fn of(image: Arc<Image>, link: Arc<v1::LinkRecord>) -> Local {
         let topics = image.linked_topics(&link.link_id).filter_map(|record| {
             let topic = image.topic(&record.name).filter(|topic| topic.id.0[..] == record.topic_id[..]);
             if topic.is_none() && !record.is_promoted() {
@@ -91,12 +91,12 @@ impl Local {
         Local { image, link, topics, folded_names: OnceLock::new() }
     }
 
-    pub fn names_in(&self, state: LinkedTopicState) -> impl Iterator<Item = &str> {
+    pub(crate) fn names_in(&self, state: LinkedTopicState) -> impl Iterator<Item = &str> {
         self.topics.iter().filter(move |(_, topic)| topic.record.state() == state).map(|(name, _)| name.as_str())
     }
 
     /// Whether the link still copies the topic.
-    pub fn copies(&self, name: &str) -> bool {
+    pub(crate) fn copies(&self, name: &str) -> bool {
         self.topics.get(name).is_some_and(LocalTopic::is_copied)
     }
 
@@ -108,23 +108,23 @@ impl Local {
     }
 
     /// Whether a difference from the source's ACLs, quotas and group settings counts as missing. Applications that move need some.
-    pub fn must_equal_source(&self) -> bool {
+    pub(crate) fn must_equal_source(&self) -> bool {
         self.link.is_standby && self.topics.values().all(|topic| topic.is_copied() && !topic.record.needs_rewind)
     }
 
     /// Whether the link has been promoted, and copies no topic any more.
-    pub fn is_finished(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.link.is_promoted || (!self.topics.is_empty() && !self.topics.values().any(LocalTopic::is_copied))
     }
 }
 
 impl LocalTopic {
-    pub fn is_copied(&self) -> bool {
+    pub(crate) fn is_copied(&self) -> bool {
         self.record.follows_source()
     }
 
     /// Whether `source` is another topic of the same name. A source without topic ids cannot tell.
-    pub fn is_recreated(&self, source: &SourceTopic) -> bool {
+    pub(crate) fn is_recreated(&self, source: &SourceTopic) -> bool {
         let known = &self.record.source_topic_id[..];
         !known.is_empty() && !source.id.is_zero() && *known != source.id.0[..]
     }
@@ -140,7 +140,7 @@ pub(crate) struct Selection {
 impl Selection {
     /// # Errors
     /// A pattern is not a regular expression, or is too large.
-    pub fn of(link: &v1::LinkRecord) -> Result<Selection, String> {
+    pub(crate) fn of(link: &v1::LinkRecord) -> Result<Selection, String> {
         Ok(Selection {
             topics: compile(&link.topics, Alphabet::Ascii)?,
             excluded_topics: compile(&link.excluded_topics, Alphabet::Ascii)?,
@@ -148,13 +148,13 @@ impl Selection {
         })
     }
 
-    pub fn has_topic(&self, name: &str) -> bool {
+    pub(crate) fn has_topic(&self, name: &str) -> bool {
         !INTERNAL_TOPICS.contains(&name)
             && self.topics.is_match(name.as_bytes())
             && !self.excluded_topics.is_match(name.as_bytes())
     }
 
-    pub fn has_group(&self, id: &str) -> bool {
+    pub(crate) fn has_group(&self, id: &str) -> bool {
         self.groups.is_match(id.as_bytes())
     }
 }
@@ -199,7 +199,7 @@ pub(crate) struct Pace {
 
 impl Pace {
     /// One slow poll, such as the first, which creates the topics, does not delay the next.
-    pub fn pause_after(&mut self, spent: Duration) -> Duration {
+    pub(crate) fn pause_after(&mut self, spent: Duration) -> Duration {
         let usual = spent.min(self.last_spent);
         self.last_spent = spent;
         usual.saturating_mul(10).clamp(PAUSE_MIN, PAUSE_MAX)

@@ -28,7 +28,7 @@ pub(crate) struct Subjects {
 }
 
 impl Subjects {
-    pub fn new(local: Local, selection: Arc<Selection>, planned: Option<BTreeSet<String>>) -> Subjects {
+    pub(crate) fn new(local: Local, selection: Arc<Selection>, planned: Option<BTreeSet<String>>) -> Subjects {
         let without_topic = if local.is_finished() {
             SubjectUse::Local
         } else if local.topics.values().all(|topic| topic.is_copied()) {
@@ -40,7 +40,7 @@ impl Subjects {
     }
 
     /// The empty subject stands for the registry's own settings.
-    pub fn use_of(&self, subject: &str) -> SubjectUse {
+    pub(crate) fn use_of(&self, subject: &str) -> SubjectUse {
         let topic = subject.strip_suffix("-key").or_else(|| subject.strip_suffix("-value"));
         let Some(topic) = topic.filter(|_| self.without_topic != SubjectUse::Local) else { return self.without_topic };
         if self.local.copies(topic) || self.planned.as_ref().is_some_and(|planned| planned.contains(topic)) {

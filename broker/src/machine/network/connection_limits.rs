@@ -8,7 +8,7 @@ use thalweg_model::MonoTime;
 
 /// The clients that share a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Holder {
+pub(crate) enum Holder {
     Broker,
     /// By its position in the configuration.
     Listener(usize),
@@ -17,18 +17,18 @@ pub enum Holder {
 
 /// What a limit bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Resource {
+pub(crate) enum Resource {
     Connections,
     CreationRate,
     Descriptors,
     UnfinishedLogins,
 }
 
-pub type Limit = (Resource, Holder);
+pub(crate) type Limit = (Resource, Holder);
 
 /// One token bucket for each holder. A full bucket allows a second's connections at once.
 #[derive(Debug, Default)]
-pub struct ConnectionRates {
+pub(crate) struct ConnectionRates {
     /// A missing bucket is full.
     full_at: BTreeMap<Holder, MonoTime>,
     swept_at: MonoTime,
@@ -36,14 +36,14 @@ pub struct ConnectionRates {
 
 /// When each limit last refused a client.
 #[derive(Debug, Default)]
-pub struct Refusals(BTreeMap<Limit, MonoTime>);
+pub(crate) struct Refusals(BTreeMap<Limit, MonoTime>);
 
 impl ConnectionRates {
     /// Charges one connection to each holder, given with its connections per second. Returns how long the connection must wait.
     ///
     /// # Errors
     /// The holder whose wait would be too long. Nothing is charged, so one address cannot use up the broker's rate.
-    pub fn charge(&mut self, now: MonoTime, rates: &[(Holder, u32)]) -> Result<Duration, Holder> {
+    pub(crate) fn charge(&mut self, now: MonoTime, rates: &[(Holder, u32)]) -> Result<Duration, Holder> {
         if now.since(self.swept_at) >= SECOND {
             self.full_at.retain(|_, full_at| *full_at > now);
             self.swept_at = now;
@@ -69,13 +69,13 @@ impl ConnectionRates {
 
 impl Refusals {
     /// Returns whether the limit is newly listed.
-    pub fn note(&mut self, now: MonoTime, limit: Limit) -> bool {
+    pub(crate) fn note(&mut self, now: MonoTime, limit: Limit) -> bool {
         self.0.retain(|_, at| now.since(*at) < RECENT);
         let is_left_out = matches!(limit.1, Holder::Address(_)) && self.0.len() >= ADDRESS_COUNT_MAX;
         (!is_left_out || self.0.contains_key(&limit)) && self.0.insert(limit, now).is_none()
     }
 
-    pub fn recent(&self, now: MonoTime) -> Vec<Limit> {
+    pub(crate) fn recent(&self, now: MonoTime) -> Vec<Limit> {
         self.0.iter().filter(|(_, at)| now.since(**at) < RECENT).map(|(limit, _)| *limit).collect()
     }
 }

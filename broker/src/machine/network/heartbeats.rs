@@ -40,21 +40,21 @@ pub(crate) enum Beat {
 }
 
 impl Heartbeats {
-    pub fn new(connection_id: u64, now: MonoTime) -> Heartbeats {
+    pub(crate) fn new(connection_id: u64, now: MonoTime) -> Heartbeats {
         Heartbeats { connection_id, opened_at: now, members: Vec::new(), has_failed: false }
     }
 
-    pub fn has_members(&self) -> bool {
+    pub(crate) fn has_members(&self) -> bool {
         !self.members.is_empty()
     }
 
-    pub fn connection(&self, now: MonoTime) -> Option<MemberConnection> {
+    pub(crate) fn connection(&self, now: MonoTime) -> Option<MemberConnection> {
         let age_ms = u64::try_from(now.since(self.opened_at).as_millis()).unwrap_or(u64::MAX);
         (self.connection_id != 0).then_some(MemberConnection { id: self.connection_id, age_ms })
     }
 
     /// Records a request that arrived at `began` and is answered `now`.
-    pub fn answered(&mut self, now: MonoTime, began: MonoTime, group_id: String, member_id: String, beat: Beat) {
+    pub(crate) fn answered(&mut self, now: MonoTime, began: MonoTime, group_id: String, member_id: String, beat: Beat) {
         self.has_failed = beat == Beat::Failed || now.since(began) >= SLOW_ANSWER;
 
         self.members.retain(|one| one.member_id != member_id || one.group_id != group_id);
@@ -72,14 +72,14 @@ impl Heartbeats {
     }
 
     /// Records an offset commit that arrived at `began` and is answered `now`.
-    pub fn committed(&mut self, now: MonoTime, began: MonoTime, has_error: bool) {
+    pub(crate) fn committed(&mut self, now: MonoTime, began: MonoTime, has_error: bool) {
         self.has_failed |= has_error || now.since(began) >= SLOW_ANSWER;
     }
 
     /// The reports for the coordinator, after the peer has closed the connection. `grace_of` gives a group's configured grace.
     ///
     /// A close that is no evidence is reported without a grace, so that the coordinator sees when most members lose their connections.
-    pub fn closed(
+    pub(crate) fn closed(
         &mut self,
         now: MonoTime,
         may_be_evidence: bool,

@@ -11,7 +11,7 @@ pub(crate) struct Library {
 
 impl Library {
     /// `name` is from ApiVersions (KIP-511), and empty if the library gives none.
-    pub fn of(name: &str, client_id: &str) -> Library {
+    pub(crate) fn of(name: &str, client_id: &str) -> Library {
         let (has_background_heartbeats, gains_from_prompt) = match name {
             "apache-kafka-java" | "kgo" | "thalweg" => (true, true),
             "librdkafka" | "karafka" => (true, true),

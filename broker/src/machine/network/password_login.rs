@@ -25,7 +25,7 @@ pub(crate) struct PasswordLogin {
 
 impl PasswordLogin {
     /// `image` is the one that the password was checked against. `None` if the login used no stored password.
-    pub fn new(image: &Image, user: &str, mechanism: SaslMechanism) -> Option<PasswordLogin> {
+    pub(crate) fn new(image: &Image, user: &str, mechanism: SaslMechanism) -> Option<PasswordLogin> {
         let mechanism = match mechanism {
             SaslMechanism::Scram(hash) => Some(hash.code().into()),
             SaslMechanism::Plain => None,
@@ -41,7 +41,12 @@ impl PasswordLogin {
     }
 
     /// The time until the connection must end, given the user's `present` credentials. `None`: they are unchanged.
-    pub fn remaining(&mut self, present: Option<&Credentials>, now: MonoTime, grace: Duration) -> Option<Duration> {
+    pub(crate) fn remaining(
+        &mut self,
+        present: Option<&Credentials>,
+        now: MonoTime,
+        grace: Duration,
+    ) -> Option<Duration> {
         let used = self.credentials.iter().filter(|(code, _)| self.mechanism.is_none_or(|own| own == **code));
         for (code, used) in used {
             match present.and_then(|present| present.get(code)) {

@@ -2,7 +2,7 @@
 
 /// The identity that the peer claims.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Claim {
+pub(crate) enum Claim {
     Client,
     /// A TLS handshake with a broker's certificate follows.
     Certificate,
@@ -12,7 +12,7 @@ pub enum Claim {
 
 impl Claim {
     /// A node writes its request header in one piece, so an incomplete one is a client's.
-    pub fn of(first_bytes: &[u8]) -> Claim {
+    pub(crate) fn of(first_bytes: &[u8]) -> Claim {
         if first_bytes.first() == Some(&NODE_MARKER) {
             Claim::Certificate
         } else if client_id(first_bytes).is_some_and(|id| CLIENT_IDS.iter().any(|known| known.as_bytes() == id)) {
@@ -29,9 +29,9 @@ fn client_id(frame: &[u8]) -> Option<&[u8]> {
 }
 
 /// A broker sends this byte before its TLS handshake. No TLS record and no Kafka frame starts with it.
-pub const NODE_MARKER: u8 = 0xfe;
+pub(crate) const NODE_MARKER: u8 = 0xfe;
 /// The client ids of the requests that nodes send to their own cluster. The previous release sends them too.
-pub const CLIENT_IDS: &[&str] = &[
+pub(crate) const CLIENT_IDS: &[&str] = &[
     "thalweg-follower",
     "thalweg-link-logins",
     "thalweg-link-supervisor",
@@ -41,9 +41,9 @@ pub const CLIENT_IDS: &[&str] = &[
     "thalweg-tier",
 ];
 /// With it, a broker needs a follower's permission for the offsets of a topic with `retention.groups`, and no ACL.
-pub const RETENTION_CLIENT_ID: &str = "thalweg-retention";
+pub(crate) const RETENTION_CLIENT_ID: &str = "thalweg-retention";
 /// How many bytes [`Claim::of`] needs at most.
-pub const CLAIM_BYTES_MAX: usize = 64;
+pub(crate) const CLAIM_BYTES_MAX: usize = 64;
 /// After the size, the API key, the version and the correlation id.
 const CLIENT_ID_POSITION: usize = 12;
 

@@ -16,7 +16,7 @@ pub(crate) struct ReservedNames {
 
 impl ReservedNames {
     /// A privileged user with no other way to log in was named for its tokens.
-    pub fn contains(&self, user: &str, image: &Image) -> bool {
+    pub(crate) fn contains(&self, user: &str, image: &Image) -> bool {
         // A broker without metadata cannot tell.
         let may_have_password = image.level() == 0 || image.users.contains_key(user) || self.configured.contains(user);
         let is_privileged = self.privileged.contains(user);

@@ -34,12 +34,12 @@ pub(crate) enum FeedState {
 }
 
 impl FeedLag {
-    pub fn new(limit: Duration) -> FeedLag {
+    pub(crate) fn new(limit: Duration) -> FeedLag {
         FeedLag { limit, missing: VecDeque::new(), last_heard_at: MonoTime::ZERO, state: FeedState::Current }
     }
 
     /// A coordinator says that the feed has reached `index`.
-    pub fn heard(&mut self, now: MonoTime, index: u64) {
+    pub(crate) fn heard(&mut self, now: MonoTime, index: u64) {
         self.last_heard_at = now;
         let is_full = self.missing.len() >= MISSING_MAX;
         match self.missing.back_mut() {
@@ -51,7 +51,7 @@ impl FeedLag {
     }
 
     /// The broker has the feed up to `index`. Returns the new state if it changed.
-    pub fn received(&mut self, index: u64) -> Option<FeedState> {
+    pub(crate) fn received(&mut self, index: u64) -> Option<FeedState> {
         while self.missing.front().is_some_and(|(first, _)| *first <= index) {
             self.missing.pop_front();
         }
@@ -63,11 +63,11 @@ impl FeedLag {
         (std::mem::replace(&mut self.state, state) != state).then_some(state)
     }
 
-    pub fn lag(&self) -> Duration {
+    pub(crate) fn lag(&self) -> Duration {
         self.missing.front().map_or(Duration::ZERO, |(_, heard_at)| self.last_heard_at.since(*heard_at))
     }
 
-    pub fn state(&self) -> FeedState {
+    pub(crate) fn state(&self) -> FeedState {
         self.state
     }
 }

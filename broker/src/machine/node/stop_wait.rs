@@ -10,7 +10,7 @@ use thalweg_model::MonoTime;
 use crate::machine::replication::handover::STOP_HOLD;
 
 #[derive(Debug)]
-pub struct StopWait {
+pub(crate) struct StopWait {
     began_at: MonoTime,
     progress_at: MonoTime,
     ends_at: MonoTime,
@@ -18,7 +18,7 @@ pub struct StopWait {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     Wait,
     /// Hand over without the records that the followers lack.
     Force,
@@ -27,7 +27,7 @@ pub enum Verdict {
 }
 
 impl StopWait {
-    pub fn new(now: MonoTime) -> StopWait {
+    pub(crate) fn new(now: MonoTime) -> StopWait {
         StopWait { began_at: now, progress_at: now, ends_at: now.plus(APPROVAL_WAIT), backlog: 0 }
     }
 
@@ -37,7 +37,7 @@ impl StopWait {
     }
 
     /// `backlog` is the number of records that all handovers still wait for.
-    pub fn observe(&mut self, now: MonoTime, backlog: i64) -> Verdict {
+    pub(crate) fn observe(&mut self, now: MonoTime, backlog: i64) -> Verdict {
         if std::mem::replace(&mut self.backlog, backlog) != backlog {
             self.progress_at = now;
         }

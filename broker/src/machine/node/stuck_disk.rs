@@ -25,7 +25,7 @@ pub(crate) struct Delay {
 impl DiskHistory {
     /// `None` if the directory is neither slow nor stuck. It is never stuck before it is slow, because a withdrawal costs far
     /// more than the smaller ISR for which `stuck_after` was chosen.
-    pub fn sample(&mut self, oldest: Option<(&'static str, Duration)>, stuck_after: Duration) -> Option<Delay> {
+    pub(crate) fn sample(&mut self, oldest: Option<(&'static str, Duration)>, stuck_after: Duration) -> Option<Delay> {
         self.long_intervals <<= 1;
         let long = oldest.filter(|(_, waited)| *waited >= SAMPLE_INTERVAL * 2);
         if let Some(long) = long {

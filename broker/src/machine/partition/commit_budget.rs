@@ -55,7 +55,7 @@ pub(crate) struct Ticket {
 }
 
 impl<T> CommitBudget<T> {
-    pub fn new() -> CommitBudget<T> {
+    pub(crate) fn new() -> CommitBudget<T> {
         CommitBudget {
             limit_bytes: FIRST_LIMIT_BYTES,
             committed: RecentBytes::default(),
@@ -69,7 +69,7 @@ impl<T> CommitBudget<T> {
     }
 
     /// Admits or queues a write of any size. `recent` includes it.
-    pub fn request(&mut self, now: MonoTime, write: Write, recent: &RecentBytes, waiter: T) -> Ticket {
+    pub(crate) fn request(&mut self, now: MonoTime, write: Write, recent: &RecentBytes, waiter: T) -> Ticket {
         // The link may have become slower since it was last busy.
         self.committed.add(now, 0);
         self.limit_bytes = self.limit_bytes.min(self.committed.bytes().max(FIRST_LIMIT_BYTES));
@@ -90,14 +90,14 @@ impl<T> CommitBudget<T> {
         ticket
     }
 
-    pub fn refresh(&self, now: MonoTime, ticket: &mut Ticket) {
+    pub(crate) fn refresh(&self, now: MonoTime, ticket: &mut Ticket) {
         if ticket.turn.take_if(|turn| !self.queue.contains_key(turn)).is_some() {
             ticket.admitted_at = now;
         }
     }
 
     /// Returns the waiters that may now write.
-    pub fn release(&mut self, now: MonoTime, ticket: &Ticket, is_committed: bool) -> Vec<T> {
+    pub(crate) fn release(&mut self, now: MonoTime, ticket: &Ticket, is_committed: bool) -> Vec<T> {
         let Write { partition_number, bytes, .. } = ticket.write;
         if ticket.turn.and_then(|turn| self.queue.remove(&turn)).is_some() {
             return Vec::new();
@@ -120,7 +120,7 @@ impl<T> CommitBudget<T> {
     }
 
     /// Call it every [`CHECK_INTERVAL`] while a write waits. Returns the waiters that may now write.
-    pub fn check_stalls(&mut self, now: MonoTime) -> Vec<T> {
+    pub(crate) fn check_stalls(&mut self, now: MonoTime) -> Vec<T> {
         if now.since(self.checked_at) < CHECK_INTERVAL {
             return Vec::new();
         }
@@ -167,7 +167,7 @@ impl<T> CommitBudget<T> {
 }
 
 impl Ticket {
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         self.turn.is_some()
     }
 }

@@ -79,7 +79,7 @@ struct Traffic {
 }
 
 impl<T: Pending> FlushRoute<T> {
-    pub fn new() -> FlushRoute<T> {
+    pub(crate) fn new() -> FlushRoute<T> {
         FlushRoute {
             split: Split::JOURNAL_ONLY,
             balance: Balance::new(),
@@ -93,7 +93,7 @@ impl<T: Pending> FlushRoute<T> {
 
     /// The route of a flush that the journal can take, while `flush_count` flushes are under way. For [`Route::Backlog`], the caller
     /// passes the flush to [`FlushRoute::join_backlog`].
-    pub fn choose(&mut self, flush: &T, bytes: usize, flush_count: usize) -> Route {
+    pub(crate) fn choose(&mut self, flush: &T, bytes: usize, flush_count: usize) -> Route {
         if flush.is_late() && bytes >= SYNC_BYTES_MIN {
             return Route::Segment;
         }
@@ -105,22 +105,22 @@ impl<T: Pending> FlushRoute<T> {
         if bytes <= bytes_max { Route::Journal } else { Route::Segment }
     }
 
-    pub fn join_backlog(&mut self, flush: T, bytes: usize) {
+    pub(crate) fn join_backlog(&mut self, flush: T, bytes: usize) {
         self.backlog.push_back((flush, bytes));
     }
 
-    pub fn has_backlog(&self) -> bool {
+    pub(crate) fn has_backlog(&self) -> bool {
         !self.backlog.is_empty()
     }
 
     /// Whether the disk limits the rate of flushes.
-    pub fn is_queueing(&self, now: MonoTime) -> bool {
+    pub(crate) fn is_queueing(&self, now: MonoTime) -> bool {
         self.queue.is_present(self.queue.active_at) && now.since(self.queue.active_at) < WINDOW_TIME
     }
 
     /// The oldest flushes that are worth a sync of their segments, if more syncs may begin. One thread writes them out together, so
     /// that they share a write of the file system's log.
-    pub fn next_syncs(&mut self) -> Vec<T> {
+    pub(crate) fn next_syncs(&mut self) -> Vec<T> {
         let count_max = self.split.sync_count_max.saturating_sub(self.sync_count).min(GROUP_COUNT_MAX);
         let taken = self.take(count_max, GROUP_BYTES, |bytes| bytes >= SYNC_BYTES_MIN);
         self.sync_count += taken.len();
@@ -128,23 +128,23 @@ impl<T: Pending> FlushRoute<T> {
     }
 
     /// Whether [`FlushRoute::next_commit`] would return a flush.
-    pub fn has_commit(&self) -> bool {
+    pub(crate) fn has_commit(&self) -> bool {
         self.backlog.iter().take(SCAN_COUNT).any(|(flush, _)| self.is_journal_only() || flush.bytes() <= LARGE_BYTES)
     }
 
     /// Gives the whole backlog to the next commit.
-    pub fn end_backlog(&mut self) {
+    pub(crate) fn end_backlog(&mut self) {
         (self.split, self.window, self.traffic) = (Split::JOURNAL_ONLY, None, Traffic::default());
     }
 
     /// The flushes of the backlog for the next commit. With the journal alone that is all of them, also those that are too large for it.
-    pub fn next_commit(&mut self) -> Vec<T> {
+    pub(crate) fn next_commit(&mut self) -> Vec<T> {
         let takes_all = self.is_journal_only();
         self.take(usize::MAX, self.split.commit_bytes, |bytes| takes_all || bytes <= LARGE_BYTES)
     }
 
     /// A commit has ended. `written_bytes`: all that the directory's files have brought to the disk so far.
-    pub fn committed(&mut self, now: MonoTime, commit: Commit, written_bytes: u64) {
+    pub(crate) fn committed(&mut self, now: MonoTime, commit: Commit, written_bytes: u64) {
         let Commit { bytes, took, cpu_time, left_backlog } = commit;
         let is_small = bytes < QUEUED_COMMIT_BYTES;
         // Small commits that are slow show a slow disk, which more syncs would not help. They can only prolong a queue.
@@ -159,7 +159,7 @@ impl<T: Pending> FlushRoute<T> {
     }
 
     /// Syncs of segments have ended, by whichever route they came.
-    pub fn synced(&mut self, now: MonoTime, syncs: SegmentSyncs, written_bytes: u64) {
+    pub(crate) fn synced(&mut self, now: MonoTime, syncs: SegmentSyncs, written_bytes: u64) {
         if let Some(window) = &mut self.window {
             window.direct_bytes += syncs.bytes as u64;
         }

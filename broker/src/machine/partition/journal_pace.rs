@@ -13,7 +13,7 @@ pub(crate) struct JournalPace {
 
 impl JournalPace {
     /// Returns the pause before the next commit. `is_overlapped`: another flush was wanted before this commit had answered any.
-    pub fn committed(&mut self, took: Duration, is_overlapped: bool) -> Duration {
+    pub(crate) fn committed(&mut self, took: Duration, is_overlapped: bool) -> Duration {
         self.load = if is_overlapped { (self.load + 1).min(LOAD_MAX) } else { self.load.saturating_sub(2) };
         let pause = PERIOD.saturating_sub(took);
         if self.load >= LOAD_PACED && pause >= PAUSE_MIN { pause } else { Duration::ZERO }

@@ -8,5 +8,5 @@ pub(crate) mod journal_pace;
 pub(crate) mod space_release;
 pub(crate) mod sync_budget;
 pub mod tombstones;
-pub mod traffic;
+pub(crate) mod traffic;
 pub mod waiters;

@@ -46,7 +46,7 @@ pub(crate) struct Usage {
 
 impl SpaceRelease {
     /// With the [`SpaceRelease::awaited_bytes`] from before a restart. The number of steps is not stored, so a mere rise permits none.
-    pub fn resume(awaited_bytes: Option<u64>) -> SpaceRelease {
+    pub(crate) fn resume(awaited_bytes: Option<u64>) -> SpaceRelease {
         let unfreed = |awaited_bytes| Unfreed {
             step_count: 2,
             deleted_bytes: 0,
@@ -58,16 +58,16 @@ impl SpaceRelease {
         SpaceRelease { unfreed: awaited_bytes.map(unfreed), ..SpaceRelease::default() }
     }
 
-    pub fn is_waiting(self) -> bool {
+    pub(crate) fn is_waiting(self) -> bool {
         self.unfreed.is_some_and(|unfreed| !unfreed.has_risen)
     }
 
     /// `Some` until the last steps are seen to have freed space.
-    pub fn awaited_bytes(self) -> Option<u64> {
+    pub(crate) fn awaited_bytes(self) -> Option<u64> {
         self.unfreed.map(|unfreed| unfreed.awaited_bytes)
     }
 
-    pub fn observe(&mut self, usage: Usage) {
+    pub(crate) fn observe(&mut self, usage: Usage) {
         // Just above the minimum is not enough: each dip below it would cost another step.
         if usage.free_bytes / 2 >= usage.free_bytes_min {
             *self = SpaceRelease::default();
@@ -100,13 +100,13 @@ impl SpaceRelease {
     /// They must free the room, and be at least that large: else a slowly filling disk would take a few records at the moment when
     /// it lacks only a few bytes. While more than their size is spare, the node writes without them. Steps that have begun go on,
     /// because writes that were refused resume only with the whole room.
-    pub fn can_help(self, usage: Usage, held_bytes: u64) -> bool {
+    pub(crate) fn can_help(self, usage: Usage, held_bytes: u64) -> bool {
         let is_worthwhile = self.is_making_room || held_bytes >= usage.room_bytes().max(usage.spare_bytes());
         is_worthwhile && held_bytes >= usage.lacking_room_bytes().max(1)
     }
 
     /// The size of the next step, of the `held_bytes` that can be deleted. It is small unless the last one has freed its space.
-    pub fn allowed_bytes(self, usage: Usage, held_bytes: u64) -> u64 {
+    pub(crate) fn allowed_bytes(self, usage: Usage, held_bytes: u64) -> u64 {
         if !self.can_help(usage, held_bytes) {
             return 0;
         }
@@ -121,12 +121,12 @@ impl SpaceRelease {
     }
 
     /// The leaders are asked for a step. They may be slow or away, so this may be repeated.
-    pub fn begin(&mut self, usage: Usage) {
+    pub(crate) fn begin(&mut self, usage: Usage) {
         self.capacity_before_step_bytes = usage.capacity_bytes();
     }
 
     /// Segments of `step_bytes` have left their logs, and their files go next.
-    pub fn deleted(&mut self, usage: Usage, step_bytes: u64) {
+    pub(crate) fn deleted(&mut self, usage: Usage, step_bytes: u64) {
         // What other programs have written since the step began does not count against it.
         let before_bytes = self.capacity_before_step_bytes.min(usage.capacity_bytes().saturating_add(step_bytes));
         (self.step_bytes, self.capacity_before_step_bytes) = (step_bytes, before_bytes);
@@ -145,7 +145,7 @@ impl SpaceRelease {
     }
 
     /// The step's files have just been removed. Space that comes back at this moment is theirs.
-    pub fn settled(&mut self, usage: Usage) {
+    pub(crate) fn settled(&mut self, usage: Usage) {
         let lost_bytes = self.capacity_before_step_bytes.saturating_sub(usage.capacity_bytes());
         if lost_bytes <= self.step_bytes / TOLERANCE_DIVISOR {
             self.unfreed = None;
@@ -154,7 +154,7 @@ impl SpaceRelease {
 }
 
 impl Usage {
-    pub fn missing_bytes(self) -> u64 {
+    pub(crate) fn missing_bytes(self) -> u64 {
         self.free_bytes_min.saturating_sub(self.free_bytes).saturating_sub(self.uploaded_bytes)
     }
 

@@ -59,7 +59,7 @@ pub(crate) struct RecentBytes {
 }
 
 impl<T> SyncBudget<T> {
-    pub fn new() -> SyncBudget<T> {
+    pub(crate) fn new() -> SyncBudget<T> {
         SyncBudget {
             limit_bytes: FIRST_LIMIT_BYTES,
             queue_time: QUEUE_TIME,
@@ -76,12 +76,12 @@ impl<T> SyncBudget<T> {
     }
 
     /// For logs that postpone their syncs. No producer waits for those, so they may queue longer and grow larger.
-    pub fn for_late_syncs() -> SyncBudget<T> {
+    pub(crate) fn for_late_syncs() -> SyncBudget<T> {
         SyncBudget { limit_bytes: FIRST_LATE_LIMIT_BYTES, queue_time: LATE_QUEUE_TIME, ..SyncBudget::new() }
     }
 
     /// Reserves `bytes` unless the client must wait. `recent` includes them.
-    pub fn try_reserve(&mut self, bytes: u64, recent: &RecentBytes) -> bool {
+    pub(crate) fn try_reserve(&mut self, bytes: u64, recent: &RecentBytes) -> bool {
         if !self.queue.is_empty() || self.used_bytes() + bytes > self.limit_bytes {
             // The threshold falls with the credit, so the lightest clients always find some left.
             if recent.bytes.max(bytes) > self.light_credit_bytes / 4 {
@@ -94,7 +94,7 @@ impl<T> SyncBudget<T> {
     }
 
     /// `bytes` may exceed the limit.
-    pub fn enqueue(&mut self, bytes: u64, waiter: T) -> Turn {
+    pub(crate) fn enqueue(&mut self, bytes: u64, waiter: T) -> Turn {
         self.turn_count += 1;
         let turn = Turn { position: self.served_position + bytes, number: self.turn_count };
         self.queue.insert(turn, (bytes, waiter));
@@ -102,7 +102,7 @@ impl<T> SyncBudget<T> {
     }
 
     /// The next waiter that may write; its bytes are reserved.
-    pub fn next_admitted(&mut self) -> Option<T> {
+    pub(crate) fn next_admitted(&mut self) -> Option<T> {
         let is_full = self.used_bytes() >= self.limit_bytes;
         let first = self.queue.first_entry().filter(|first| !is_full || first.get().0 <= self.queue_credit_bytes)?;
         let (turn, (bytes, waiter)) = first.remove_entry();
@@ -113,22 +113,22 @@ impl<T> SyncBudget<T> {
     }
 
     /// The bytes of a reservation or a turn are written, or never will be.
-    pub fn release(&mut self, bytes: u64, turn: Option<Turn>) {
+    pub(crate) fn release(&mut self, bytes: u64, turn: Option<Turn>) {
         if turn.and_then(|turn| self.queue.remove(&turn)).is_none() {
             self.reserved_bytes -= bytes;
         }
     }
 
     /// A follower that catches up leaves half of the budget to the writes that clients wait for.
-    pub fn has_room_for_follower(&self, is_behind: bool) -> bool {
+    pub(crate) fn has_room_for_follower(&self, is_behind: bool) -> bool {
         self.used_bytes() < if is_behind { self.limit_bytes / 2 } else { self.limit_bytes }
     }
 
-    pub fn has_waiters(&self) -> bool {
+    pub(crate) fn has_waiters(&self) -> bool {
         !self.queue.is_empty()
     }
 
-    pub fn observe(&mut self, now: MonoTime, counts: Counts) {
+    pub(crate) fn observe(&mut self, now: MonoTime, counts: Counts) {
         let used_before = self.used_bytes();
         let before = std::mem::replace(&mut self.counts, counts);
         let synced_bytes = counts.synced_bytes - before.synced_bytes;
@@ -171,11 +171,11 @@ impl<T> SyncBudget<T> {
 }
 
 impl RecentBytes {
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    pub fn add(&mut self, now: MonoTime, bytes: u64) {
+    pub(crate) fn add(&mut self, now: MonoTime, bytes: u64) {
         let second = now.since(MonoTime::ZERO).as_secs();
         *self = RecentBytes { bytes: (self.bytes >> second.saturating_sub(self.second).min(63)) + bytes, second };
     }

@@ -7,7 +7,7 @@ use thalweg_model::MonoTime;
 
 /// A rate computed from samples of a counter that only grows.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Rate {
+pub(crate) struct Rate {
     last: Option<(MonoTime, u64)>,
     /// Bytes per second.
     per_second: f64,
@@ -15,7 +15,7 @@ pub struct Rate {
 
 impl Rate {
     /// Samples the counter. The first sample gives no rate yet.
-    pub fn look(&mut self, now: MonoTime, count: u64) {
+    pub(crate) fn look(&mut self, now: MonoTime, count: u64) {
         self.advance(now, count);
     }
 
@@ -34,7 +34,7 @@ impl Rate {
     }
 
     /// Bytes per second.
-    pub fn per_second(&self) -> u64 {
+    pub(crate) fn per_second(&self) -> u64 {
         self.per_second.round() as u64
     }
 }
@@ -53,7 +53,7 @@ pub(crate) struct LeaderRates {
 }
 
 impl LeaderRates {
-    pub fn look(&mut self, now: MonoTime, counts: [u64; 2]) {
+    pub(crate) fn look(&mut self, now: MonoTime, counts: [u64; 2]) {
         self.span = now.since(*self.first_look.get_or_insert(now));
         for ((rate, history), count) in self.rates.iter_mut().zip(&mut self.histories).zip(counts) {
             if let Some(lately) = rate.advance(now, count) {
@@ -63,12 +63,12 @@ impl LeaderRates {
     }
 
     /// The time from the first sample to the last.
-    pub fn span(&self) -> Duration {
+    pub(crate) fn span(&self) -> Duration {
         self.span
     }
 
     /// Bytes per second of the `traffic`; zero before the second sample.
-    pub fn per_second(&self, traffic: Counted) -> [u64; 2] {
+    pub(crate) fn per_second(&self, traffic: Counted) -> [u64; 2] {
         let weight = 1.0 - 0.5f64.powf(self.span.as_secs_f64() / HALF_LIFE.as_secs_f64());
         [0, 1].map(|at| {
             let average = if weight > 0.0 { (self.rates[at].per_second / weight).round() as u64 } else { 0 };

@@ -46,7 +46,7 @@ struct Progress {
 
 impl CatchUpPace {
     /// Takes the partitions of one piece, such as a response or an object. Returns how long the reader pauses.
-    pub fn pause(&mut self, now: MonoTime, reader: BacklogReader, piece: &[Backlog]) -> Option<Duration> {
+    pub(crate) fn pause(&mut self, now: MonoTime, reader: BacklogReader, piece: &[Backlog]) -> Option<Duration> {
         let progress = self.readers.entry(reader).or_default();
         let mut is_gain = !piece.is_empty();
         for backlog in piece {
@@ -64,7 +64,7 @@ impl CatchUpPace {
         pause
     }
 
-    pub fn forget_idle(&mut self, now: MonoTime) {
+    pub(crate) fn forget_idle(&mut self, now: MonoTime) {
         self.readers.retain(|_, progress| now < progress.since.plus(IDLE_MAX));
     }
 }

@@ -12,7 +12,7 @@ pub(crate) struct ClientStrain {
 
 impl ClientStrain {
     /// Takes the requests of one period; returns whether moves should slow down.
-    pub fn observe(&mut self, total: Duration, count: u32, is_moving: bool) -> bool {
+    pub(crate) fn observe(&mut self, total: Duration, count: u32, is_moving: bool) -> bool {
         self.delayed_period_count = self.delayed_period_count.saturating_sub(1);
         let Some(mean) = total.checked_div(count) else { return false };
         let usual = self.usual.get_or_insert(mean.min(USUAL_FIRST_MAX));
@@ -29,7 +29,7 @@ impl ClientStrain {
 
     /// Whether readers that catch up should pause. That takes more than for a move, because applications wait for them
     /// too.
-    pub fn is_delayed(&self) -> bool {
+    pub(crate) fn is_delayed(&self) -> bool {
         self.delayed_period_count > 0
     }
 }

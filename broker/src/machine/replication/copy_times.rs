@@ -22,7 +22,7 @@ pub(crate) struct Sampler {
 
 impl Sampler {
     /// Begins a sample if one is due.
-    pub fn appended(
+    pub(crate) fn appended(
         &mut self,
         now: MonoTime,
         epoch: PartitionEpoch,
@@ -40,11 +40,11 @@ impl Sampler {
         self.goal = (self.times_ms.len() > 1).then_some((epoch, log_end_offset));
     }
 
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.goal.is_some()
     }
 
-    pub fn note_receipts(&mut self, now: MonoTime, log_end_of: impl Fn(NodeId) -> Option<Offset>) {
+    pub(crate) fn note_receipts(&mut self, now: MonoTime, log_end_of: impl Fn(NodeId) -> Option<Offset>) {
         let Some((_, offset)) = self.goal else { return };
         let elapsed_ms = self.elapsed_ms(now);
         for (id, _) in self.times_ms.iter().filter(|(id, _)| log_end_of(*id) >= Some(offset)) {
@@ -52,12 +52,12 @@ impl Sampler {
         }
     }
 
-    pub fn receipts_ms(&self) -> &BTreeMap<NodeId, u32> {
+    pub(crate) fn receipts_ms(&self) -> &BTreeMap<NodeId, u32> {
         &self.receipts_ms
     }
 
     /// Stops waiting for marked brokers that are far behind. Without samples, they would pass for recovered.
-    pub fn limit_wait(&mut self, now: MonoTime, is_marked: impl Fn(NodeId) -> bool) {
+    pub(crate) fn limit_wait(&mut self, now: MonoTime, is_marked: impl Fn(NodeId) -> bool) {
         let is_overdue = self.elapsed_ms(now) >= MARKED_TIME_MS_MAX;
         for (_, time_ms) in self.times_ms.iter_mut().filter(|(id, _)| is_overdue && is_marked(*id)) {
             time_ms.get_or_insert(MARKED_TIME_MS_MAX);
@@ -65,7 +65,7 @@ impl Sampler {
     }
 
     /// Returns each replica's time in ms when the last one has counted the records. A change of the partition drops the sample.
-    pub fn progressed(
+    pub(crate) fn progressed(
         &mut self,
         now: MonoTime,
         epoch: PartitionEpoch,
@@ -117,7 +117,7 @@ impl CopyTimes {
     /// The time of a lone follower is left out unless it is marked already, because the leader's own link may be the cause.
     ///
     /// A marked peer would hide a second slow broker. It is left out too, unless that makes an unmarked follower a lone one.
-    pub fn record(
+    pub(crate) fn record(
         &mut self,
         leader: NodeId,
         is_marked: impl Fn(NodeId) -> bool,
@@ -140,17 +140,17 @@ impl CopyTimes {
     }
 
     /// Leaders repeat this with each tick, until the broker is recalled.
-    pub fn note_lagging(&mut self, now: MonoTime, id: NodeId) {
+    pub(crate) fn note_lagging(&mut self, now: MonoTime, id: NodeId) {
         self.lagging = Some((id, now));
     }
 
     /// The ids of the excluded brokers that are too far behind this one (D7).
-    pub fn lagging_brokers(&self, now: MonoTime) -> Vec<i32> {
+    pub(crate) fn lagging_brokers(&self, now: MonoTime) -> Vec<i32> {
         Vec::from_iter(self.lagging.filter(|(_, at)| now.since(*at) <= LAGGING_LIFETIME).map(|(id, _)| id.0))
     }
 
     /// Takes the samples since the last report, if one is due. Forgets a broker that has registered again, since it may have moved.
-    pub fn report(&mut self, now: MonoTime, epoch_of: impl Fn(NodeId) -> Option<BrokerEpoch>) -> Vec<CopyTime> {
+    pub(crate) fn report(&mut self, now: MonoTime, epoch_of: impl Fn(NodeId) -> Option<BrokerEpoch>) -> Vec<CopyTime> {
         if now.since(self.reported_at) < REPORT_INTERVAL_MIN {
             return Vec::new();
         }

@@ -23,7 +23,7 @@ use super::leader::FollowerId;
 
 /// One follower's fetch session: its position in each partition.
 #[derive(Debug, Default)]
-pub struct FollowerSession {
+pub(crate) struct FollowerSession {
     /// `None` before the first request.
     follower: Option<FollowerId>,
     /// The session epoch that the next request must carry; 0 before the first request.
@@ -42,7 +42,7 @@ pub struct Slot(pub usize);
 
 /// One partition of a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub(crate) struct Asked {
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
     pub position: FetchPosition,
@@ -54,7 +54,7 @@ pub struct Asked {
 
 /// One request.
 #[derive(Clone, Debug)]
-pub struct FollowerRequest {
+pub(crate) struct FollowerRequest {
     pub follower: FollowerId,
     /// 0 starts a new session.
     pub session_epoch: i32,
@@ -64,7 +64,7 @@ pub struct FollowerRequest {
 
 /// The slots that a request has changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Begun {
+pub(crate) struct Begun {
     /// The slots whose writers must check and record the position, in the order of the request.
     pub named: Vec<Slot>,
     /// Removed from the session.
@@ -73,7 +73,7 @@ pub struct Begun {
 
 /// The result of checking a partition for the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Looked {
+pub(crate) enum Looked {
     /// The response leaves the partition out.
     Quiet,
     /// No records, but a higher high watermark or log start offset.
@@ -88,7 +88,7 @@ impl FollowerSession {
     /// # Errors
     /// `FETCH_SESSION_ID_NOT_FOUND`: there is no session, or it belongs to another follower or broker epoch.
     /// `INVALID_FETCH_SESSION_EPOCH`: the session epoch is wrong. After either, the follower starts a new session.
-    pub fn begin(&mut self, request: FollowerRequest) -> Result<Begun, ErrorCode> {
+    pub(crate) fn begin(&mut self, request: FollowerRequest) -> Result<Begun, ErrorCode> {
         let mut begun = Begun::default();
         if request.session_epoch == 0 {
             begun.gone.extend(std::mem::take(&mut self.slots).into_keys());
@@ -134,30 +134,30 @@ impl FollowerSession {
     }
 
     /// The follower that owns the session.
-    pub fn follower(&self) -> Option<FollowerId> {
+    pub(crate) fn follower(&self) -> Option<FollowerId> {
         self.follower
     }
 
-    pub fn asked(&self, slot: Slot) -> Option<&Asked> {
+    pub(crate) fn asked(&self, slot: Slot) -> Option<&Asked> {
         self.slots.get(&slot)
     }
 
     /// Marks a changed partition for the next check.
-    pub fn mark_changed(&mut self, slot: Slot) {
+    pub(crate) fn mark_changed(&mut self, slot: Slot) {
         if self.slots.get(&slot).is_some_and(|asked| !asked.is_answered) {
             self.look.insert(slot);
         }
     }
 
     /// The slots to check, in the order of the response.
-    pub fn to_look_at(&self) -> Vec<Slot> {
+    pub(crate) fn to_look_at(&self) -> Vec<Slot> {
         let mut slots = Vec::from_iter(self.look.iter().copied());
         slots.sort_by_cached_key(|slot| self.slots.get(slot).map(|asked| asked.turn));
         slots
     }
 
     /// Records the result of a check. Unchecked slots stay on the list.
-    pub fn looked(&mut self, slot: Slot, outcome: Looked) {
+    pub(crate) fn looked(&mut self, slot: Slot, outcome: Looked) {
         self.look.remove(&slot);
         let Some(asked) = self.slots.get_mut(&slot) else { return };
         match outcome {

@@ -43,7 +43,7 @@ pub(crate) struct Assignment {
 
 impl LogQueue {
     /// Asks for a log. Without an `assignment` it is a new attempt after a shortage or a repair, which holds back no feed index.
-    pub fn request(&mut self, tp: TopicPartition, assignment: Option<Assignment>) {
+    pub(crate) fn request(&mut self, tp: TopicPartition, assignment: Option<Assignment>) {
         let is_known = self.requests.contains_key(&tp);
         let request = self.requests.entry(tp.clone()).or_default();
         request.is_renewed = request.is_running;
@@ -65,7 +65,7 @@ impl LogQueue {
 
     /// The next log to open, with its [`Assignment::created_in`]. The caller must follow with [`LogQueue::end`] or
     /// [`LogQueue::repeat`].
-    pub fn start(&mut self) -> Option<(TopicPartition, Option<TopicId>)> {
+    pub(crate) fn start(&mut self) -> Option<(TopicPartition, Option<TopicId>)> {
         while self.running_count < RUNNING_MAX {
             let tp = self.order.pop_front()?;
             let Some(request) = self.requests.get_mut(&tp).filter(|request| !request.is_running) else { continue };
@@ -81,7 +81,7 @@ impl LogQueue {
     }
 
     /// A request that was made again meanwhile starts again, in case this attempt has failed.
-    pub fn end(&mut self, tp: &TopicPartition) {
+    pub(crate) fn end(&mut self, tp: &TopicPartition) {
         if self.requests.get(tp).is_some_and(|request| request.is_renewed) {
             return self.repeat(tp.clone());
         }
@@ -96,17 +96,17 @@ impl LogQueue {
     }
 
     /// The metadata has changed while the log was being opened, so the request starts again.
-    pub fn repeat(&mut self, tp: TopicPartition) {
+    pub(crate) fn repeat(&mut self, tp: TopicPartition) {
         let Some(request) = self.requests.get_mut(&tp) else { return };
         self.running_count -= usize::from(std::mem::take(&mut request.is_running));
         self.order.push_back(tp);
     }
 
-    pub fn begin_deletion(&mut self, tp: TopicPartition) {
+    pub(crate) fn begin_deletion(&mut self, tp: TopicPartition) {
         *self.deleting.entry(tp).or_default() += 1;
     }
 
-    pub fn end_deletion(&mut self, tp: TopicPartition) {
+    pub(crate) fn end_deletion(&mut self, tp: TopicPartition) {
         let Some(count) = self.deleting.get_mut(&tp) else { return };
         *count -= 1;
         if *count == 0 {
@@ -116,20 +116,20 @@ impl LogQueue {
     }
 
     /// Whether an opening has begun to wait for a deletion since the last call.
-    pub fn take_deletion_awaited(&mut self) -> bool {
+    pub(crate) fn take_deletion_awaited(&mut self) -> bool {
         std::mem::take(&mut self.is_deletion_awaited)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.requests.is_empty()
     }
 
     /// The highest index, at most `applied`, up to which the feed's requests have ended.
-    pub fn settled_index(&self, applied: u64) -> u64 {
+    pub(crate) fn settled_index(&self, applied: u64) -> u64 {
         self.by_index.first().map_or(applied, |(index, _)| index.saturating_sub(1).min(applied))
     }
 
-    pub fn unopened(&self) -> Unopened {
+    pub(crate) fn unopened(&self) -> Unopened {
         self.unopened.clone()
     }
 

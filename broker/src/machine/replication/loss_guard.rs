@@ -75,7 +75,7 @@ pub(crate) enum Finding {
 }
 
 impl LeaderCheck {
-    pub fn new(
+    pub(crate) fn new(
         log_end_offset: Offset,
         last_epoch: LeaderEpoch,
         elr: &[NodeId],
@@ -85,38 +85,38 @@ impl LeaderCheck {
     }
 
     /// Whether the leader must not serve clients or followers yet.
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         self.deadline.is_some() && !self.unheard.is_empty()
     }
 
     /// Whether the check has ended. Once the leader has committed records of its own, replacing it would lose those.
-    pub fn is_over(&self, high_watermark: Offset) -> bool {
+    pub(crate) fn is_over(&self, high_watermark: Offset) -> bool {
         high_watermark > self.log_end_offset
     }
 
-    pub fn tick(&mut self, now: MonoTime) {
+    pub(crate) fn tick(&mut self, now: MonoTime) {
         self.deadline.take_if(|deadline| *deadline <= now);
     }
 
     /// Whether the log lacks uploaded records, or has others in their place, while an eligible replica may have later ones.
     /// Uploaded records are committed, so the loss is certain, and no deadline may end the wait for that replica.
-    pub fn is_loss_shown_by_bucket(&self, uploaded_end: Offset, conflicts: bool) -> bool {
+    pub(crate) fn is_loss_shown_by_bucket(&self, uploaded_end: Offset, conflicts: bool) -> bool {
         (conflicts || self.log_end_offset < uploaded_end) && !self.unheard.is_empty()
     }
 
     /// The leader waited for the bucket, so no follower could fetch, and its log may have been replaced.
-    pub fn resumed(&mut self, log_end_offset: Offset, uploaded_epoch: LeaderEpoch, deadline: Option<MonoTime>) {
+    pub(crate) fn resumed(&mut self, log_end_offset: Offset, uploaded_epoch: LeaderEpoch, deadline: Option<MonoTime>) {
         (self.log_end_offset, self.deadline) = (log_end_offset, deadline);
         self.last_epoch = self.last_epoch.max(uploaded_epoch);
     }
 
-    pub fn elr_changed(&mut self, elr: &[NodeId]) {
+    pub(crate) fn elr_changed(&mut self, elr: &[NodeId]) {
         self.unheard.retain(|id| elr.contains(id));
     }
 
     /// As [`Self::fetched`], for a follower that the leader cannot reach. That follower never takes over, because the coordinator
     /// would take the lead from it again. The probe's result may be outdated, so its longer log is kept until the wait ends.
-    pub fn fetched_by_unreached(
+    pub(crate) fn fetched_by_unreached(
         &mut self,
         follower: NodeId,
         fetch: &FetchPosition,
@@ -134,7 +134,7 @@ impl LeaderCheck {
     }
 
     /// Compares a follower's fetch with the leader's log, which now ends at `log_end_offset`.
-    pub fn fetched(
+    pub(crate) fn fetched(
         &mut self,
         follower: NodeId,
         fetch: &FetchPosition,

@@ -28,7 +28,7 @@ pub struct MovePace {
 
 /// Tracks whether a moving replica's lag shrinks within a window of time.
 #[derive(Clone, Copy, Debug)]
-pub struct Progress {
+pub(crate) struct Progress {
     since: MonoTime,
     /// The replica's lag in records at the start of the window.
     lag: i64,
@@ -37,7 +37,7 @@ pub struct Progress {
 /// The shortest time of a full response that the leader could send at once. A longer time shows strain on the leader or
 /// on this broker.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct AnswerTimes {
+pub(crate) struct AnswerTimes {
     least: Option<Duration>,
 }
 
@@ -178,12 +178,12 @@ pub(crate) fn planned_rate(rate_max: u64) -> u64 {
 }
 
 impl Progress {
-    pub fn new(now: MonoTime, lag: i64) -> Progress {
+    pub(crate) fn new(now: MonoTime, lag: i64) -> Progress {
         Progress { since: now, lag }
     }
 
     /// Records the current lag. Returns whether it has not shrunk for a whole window.
-    pub fn is_stuck(&mut self, now: MonoTime, lag: i64) -> bool {
+    pub(crate) fn is_stuck(&mut self, now: MonoTime, lag: i64) -> bool {
         if now.since(self.since) < PROGRESS_WINDOW {
             return false;
         }
@@ -195,7 +195,7 @@ impl Progress {
 
 impl Distance {
     /// Takes the time from a request to the first byte of its answer. A strained leader adds pauses, which are no distance.
-    pub fn observe(&mut self, wait: Duration, is_leader_strained: bool) {
+    pub(crate) fn observe(&mut self, wait: Duration, is_leader_strained: bool) {
         if !is_leader_strained {
             self.waits.rotate_right(1);
             self.waits[0] = wait;
@@ -215,7 +215,7 @@ impl Distance {
 impl AnswerTimes {
     /// Records the time of a full response, and returns whether it shows strain. The comparison with the shortest time
     /// allows for the network's delay.
-    pub fn is_slow(&mut self, took: Duration) -> bool {
+    pub(crate) fn is_slow(&mut self, took: Duration) -> bool {
         let least = self.least.map_or(took, |least| least.min(took));
         self.least = Some(least);
         took > ANSWER_MAX.max(least * ANSWER_FACTOR)

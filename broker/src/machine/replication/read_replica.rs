@@ -6,7 +6,7 @@ use crate::machine::image::PartitionImage;
 
 /// A consumer's fetch at broker `node`.
 #[derive(Clone, Copy, Debug)]
-pub struct ConsumerFetch {
+pub(crate) struct ConsumerFetch {
     pub node: NodeId,
     pub has_lease: bool,
     pub has_rack: bool,
@@ -15,7 +15,7 @@ pub struct ConsumerFetch {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dismissal {
+pub(crate) enum Dismissal {
     /// The client takes this broker for the leader, or has old metadata. An error makes it read the metadata again.
     Refuse,
     /// The leader may have sent the client here. After an error, librdkafka 2.0 would ask here again for five minutes.
@@ -24,7 +24,7 @@ pub enum Dismissal {
 
 impl ConsumerFetch {
     /// `None` unless another broker leads and this one may get no more records.
-    pub fn dismissal(self, partition: &PartitionImage) -> Option<Dismissal> {
+    pub(crate) fn dismissal(self, partition: &PartitionImage) -> Option<Dismissal> {
         let is_current = self.has_lease && partition.isr.contains(&self.node);
         let leader = partition.leader.filter(|leader| *leader != self.node && !is_current)?;
         let is_outdated = (LeaderEpoch(0)..partition.leader_epoch).contains(&self.leader_epoch);

@@ -55,12 +55,12 @@ struct Rounds {
 }
 
 impl Rejoin {
-    pub fn is_waiting(&self) -> bool {
+    pub(super) fn is_waiting(&self) -> bool {
         self.waits_until.is_some()
     }
 
     /// Begins or ends a wait, but never both, so that the high watermark can advance between two waits.
-    pub fn update(&mut self, now: MonoTime, position: Position, standing: Standing, lag_max: Duration) {
+    pub(super) fn update(&mut self, now: MonoTime, position: Position, standing: Standing, lag_max: Duration) {
         let last = self.last.replace(position);
         if last.is_none_or(|last| (last.counted, last.log_end_offset) != (position.counted, position.log_end_offset)) {
             self.progress_at = now;

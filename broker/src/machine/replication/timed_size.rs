@@ -15,12 +15,12 @@ impl<const MIN: usize> Default for TimedSize<MIN> {
 }
 
 impl<const MIN: usize> TimedSize<MIN> {
-    pub fn bytes(self) -> usize {
+    pub(crate) fn bytes(self) -> usize {
         self.bytes
     }
 
     /// Moves the limit towards what would have taken `target`.
-    pub fn observe(&mut self, bytes: usize, took: Duration, target: Duration) {
+    pub(crate) fn observe(&mut self, bytes: usize, took: Duration, target: Duration) {
         let fitting = || (bytes as f64 * target.div_duration_f64(took)) as usize;
         if took > target {
             // One stall must not undo everything that was measured before.
@@ -51,12 +51,12 @@ pub(crate) struct ResponseTimes {
 }
 
 impl ResponseSize {
-    pub fn bytes(self) -> usize {
+    pub(crate) fn bytes(self) -> usize {
         self.size.bytes()
     }
 
     /// Returns whether the link was the bottleneck: the response was full, and most of its time went into the transfer.
-    pub fn observe(&mut self, bytes: usize, ResponseTimes { wait, transfer }: ResponseTimes) -> bool {
+    pub(crate) fn observe(&mut self, bytes: usize, ResponseTimes { wait, transfer }: ResponseTimes) -> bool {
         let round_trip = self.round_trip.map_or(wait, |least| least.min(wait));
         self.round_trip = Some(round_trip);
         let target = TRANSFER_TIME.max(round_trip * ROUND_TRIPS_PER_TRANSFER);
@@ -68,7 +68,7 @@ impl ResponseSize {
     }
 
     /// Whether the link has hardly been idle for a while. A single burst does not saturate it.
-    pub fn is_saturated(self) -> bool {
+    pub(crate) fn is_saturated(self) -> bool {
         self.busy >= SATURATED_AFTER
     }
 }

@@ -34,7 +34,7 @@ impl WorkerWait {
         self.may_hold_records && self.ends_at.is_some_and(|ends_at| now < ends_at)
     }
 
-    pub fn pauses_deliveries(self) -> bool {
+    pub(crate) fn pauses_deliveries(self) -> bool {
         self.ends_at.is_some()
     }
 }

@@ -8,20 +8,20 @@ use thalweg_model::{ErrorCode, PartitionIndex, TopicId};
 use crate::machine::cluster::failovers::Prompts;
 
 /// `C` identifies a connection.
-pub struct ShareSessions<C> {
+pub(crate) struct ShareSessions<C> {
     sessions: BTreeMap<Member, Session<C>>,
     count_max: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Member {
+pub(crate) struct Member {
     pub group: Arc<str>,
     pub id: Arc<str>,
 }
 
-pub type PartitionId = (TopicId, PartitionIndex);
+pub(crate) type PartitionId = (TopicId, PartitionIndex);
 
-pub struct Session<C> {
+pub(crate) struct Session<C> {
     pub partitions: BTreeSet<PartitionId>,
     pub(crate) prompts: Prompts,
     next_epoch: i32,
@@ -32,20 +32,20 @@ pub struct Session<C> {
 }
 
 impl<C> ShareSessions<C> {
-    pub fn new(count_max: usize) -> ShareSessions<C> {
+    pub(crate) fn new(count_max: usize) -> ShareSessions<C> {
         ShareSessions { sessions: BTreeMap::new(), count_max }
     }
 
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.sessions.len()
     }
 
-    pub fn connection(&self, member: &Member) -> Option<&C> {
+    pub(crate) fn connection(&self, member: &Member) -> Option<&C> {
         self.sessions.get(member).map(|session| &session.connection)
     }
 
     /// Checks a request's epoch. After [`FINAL_EPOCH`], the caller applies the acknowledgements and removes the session.
-    pub fn advance(&mut self, member: &Member, epoch: i32, connection: C) -> Result<&mut Session<C>, ErrorCode> {
+    pub(crate) fn advance(&mut self, member: &Member, epoch: i32, connection: C) -> Result<&mut Session<C>, ErrorCode> {
         if epoch == INITIAL_EPOCH {
             if self.sessions.remove(member).is_none() && self.sessions.len() >= self.count_max {
                 return Err(ErrorCode::ShareSessionLimitReached);
@@ -74,11 +74,11 @@ impl<C> ShareSessions<C> {
         }
     }
 
-    pub fn remove(&mut self, member: &Member) {
+    pub(crate) fn remove(&mut self, member: &Member) {
         self.sessions.remove(member);
     }
 
-    pub fn members_with(&self, matches: impl Fn(&C) -> bool) -> Vec<Member> {
+    pub(crate) fn members_with(&self, matches: impl Fn(&C) -> bool) -> Vec<Member> {
         let found = self.sessions.iter().filter(|(_, session)| matches(&session.connection));
         found.map(|(member, _)| member.clone()).collect()
     }
@@ -86,7 +86,7 @@ impl<C> ShareSessions<C> {
 
 impl<C> Session<C> {
     /// The partitions with records take turns at the front, so a backlog gets no extra turns from idle partitions.
-    pub fn fetch_order(&self) -> Vec<PartitionId> {
+    pub(crate) fn fetch_order(&self) -> Vec<PartitionId> {
         let mut order = Vec::from_iter(self.partitions.iter().copied());
         let first = order.partition_point(|id| Some(*id) <= self.served);
         order.rotate_left(first);
@@ -94,8 +94,8 @@ impl<C> Session<C> {
     }
 }
 
-pub const INITIAL_EPOCH: i32 = 0;
-pub const FINAL_EPOCH: i32 = -1;
+pub(crate) const INITIAL_EPOCH: i32 = 0;
+pub(crate) const FINAL_EPOCH: i32 = -1;
 
 #[cfg(test)]
 mod tests {

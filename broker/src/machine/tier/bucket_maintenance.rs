@@ -45,7 +45,7 @@ pub(crate) struct BackupSchedule {
 }
 
 impl BackupSchedule {
-    pub fn new(owner: u64, now: MonoTime, jitter: f64) -> BackupSchedule {
+    pub(crate) fn new(owner: u64, now: MonoTime, jitter: f64) -> BackupSchedule {
         BackupSchedule {
             owner,
             newest: 0,
@@ -60,26 +60,26 @@ impl BackupSchedule {
     }
 
     /// The bucket holds the metadata up to this index.
-    pub fn newest(&self) -> u64 {
+    pub(crate) fn newest(&self) -> u64 {
         self.newest
     }
 
-    pub fn changed(&mut self, index: u64) {
+    pub(crate) fn changed(&mut self, index: u64) {
         self.changed = self.changed.max(index);
     }
 
     /// Whether this broker makes the backups.
-    pub fn is_active(&self, rank: u32) -> bool {
+    pub(crate) fn is_active(&self, rank: u32) -> bool {
         rank == 0 || self.is_author
     }
 
-    pub fn is_check_due(&self, now: MonoTime, rank: u32, interval: Duration) -> bool {
+    pub(crate) fn is_check_due(&self, now: MonoTime, rank: u32, interval: Duration) -> bool {
         let is_urgent = self.backoff.is_failing() || self.is_active(rank) && self.changed > self.newest;
         self.checked_at.is_none_or(|at| now.since(at) >= interval) || is_urgent && now >= self.rest_until
     }
 
     /// Takes the listing of a check. Returns whether this broker should try a backup.
-    pub fn listed(&mut self, backups: &[BackupId], now: MonoTime, rank: u32, interval: Duration) -> bool {
+    pub(crate) fn listed(&mut self, backups: &[BackupId], now: MonoTime, rank: u32, interval: Duration) -> bool {
         let newest = backups.iter().filter(|id| id.owner == self.owner).map(|id| id.index).max().unwrap_or(0);
         if newest != self.newest {
             (self.newest, self.is_author, self.quiet_since) = (newest, false, now);
@@ -88,14 +88,14 @@ impl BackupSchedule {
     }
 
     /// `stored` is the index of the new backup, or `None` if the newest one is current.
-    pub fn tried(&mut self, stored: Option<u64>, now: MonoTime) {
+    pub(crate) fn tried(&mut self, stored: Option<u64>, now: MonoTime) {
         self.quiet_since = now;
         if let Some(index) = stored {
             (self.newest, self.is_author) = (index, true);
         }
     }
 
-    pub fn checked(&mut self, began: MonoTime, now: MonoTime, has_failed: bool) {
+    pub(crate) fn checked(&mut self, began: MonoTime, now: MonoTime, has_failed: bool) {
         let rest = if has_failed {
             self.backoff.next(self.jitter)
         } else {
@@ -128,7 +128,14 @@ struct Deleted {
 
 impl DeletedTopics {
     /// The topics to list and empty now. `backed_up` is the index of this owner's newest backup.
-    pub fn due(&mut self, image: &Image, backed_up: u64, now: MonoTime, rank: u32, delay: Duration) -> Vec<TopicId> {
+    pub(crate) fn due(
+        &mut self,
+        image: &Image,
+        backed_up: u64,
+        now: MonoTime,
+        rank: u32,
+        delay: Duration,
+    ) -> Vec<TopicId> {
         // A recovery may bring a deleted topic back.
         let index_of = |id: &TopicId| {
             let index = image.bucket_topics.get(id)?.index;
@@ -145,7 +152,7 @@ impl DeletedTopics {
     }
 
     /// Takes the outcome of a pass over one topic. Returns whether the cluster may forget it.
-    pub fn emptied(&mut self, id: TopicId, had_objects: bool, now: MonoTime) -> bool {
+    pub(crate) fn emptied(&mut self, id: TopicId, had_objects: bool, now: MonoTime) -> bool {
         let Some(topic) = self.0.get_mut(&id) else { return false };
         let is_finished = topic.was_emptied && !had_objects;
         if !is_finished {

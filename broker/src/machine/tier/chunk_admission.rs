@@ -84,13 +84,13 @@ impl Amount {
 }
 
 impl<K: Copy + Ord> ChunkAdmission<K> {
-    pub fn new(limits: Limits) -> ChunkAdmission<K> {
+    pub(crate) fn new(limits: Limits) -> ChunkAdmission<K> {
         let (held, queued, queues) = Default::default();
         ChunkAdmission { limits, held, queued, queues, admitted_at: MonoTime::ZERO }
     }
 
     /// Notes that a client wants the chunk. Returns whether it is cached, loading or queued.
-    pub fn touch(&mut self, now: MonoTime, key: K, client: ClientId) -> bool {
+    pub(crate) fn touch(&mut self, now: MonoTime, key: K, client: ClientId) -> bool {
         if let Some(held) = self.held.get_mut(&key) {
             (held.phase, held.client, held.used_at) = (held.phase.max(Phase::Unread), client, now);
             return true;
@@ -99,7 +99,7 @@ impl<K: Copy + Ord> ChunkAdmission<K> {
     }
 
     /// The request ends unless [`ChunkAdmission::touch`] repeats it.
-    pub fn request(&mut self, now: MonoTime, key: K, bytes: u64, client: ClientId) {
+    pub(crate) fn request(&mut self, now: MonoTime, key: K, bytes: u64, client: ClientId) {
         if !self.touch(now, key, client) {
             self.queued.insert(key, Queued { bytes, since: now, used_at: now });
             self.queues.entry(client).or_default().push_back(key);
@@ -107,7 +107,7 @@ impl<K: Copy + Ord> ChunkAdmission<K> {
     }
 
     /// Requests a chunk that no client wants yet, if that delays no other. Returns whether it did.
-    pub fn read_ahead(&mut self, now: MonoTime, key: K, bytes: u64, client: ClientId) -> bool {
+    pub(crate) fn read_ahead(&mut self, now: MonoTime, key: K, bytes: u64, client: ClientId) -> bool {
         let has_room = self.queued.is_empty()
             && !self.held.contains_key(&key)
             && self.limits.cache.quarters(2).admits(self.sum(|held| held.phase != Phase::Read), bytes)
@@ -118,25 +118,25 @@ impl<K: Copy + Ord> ChunkAdmission<K> {
         has_room
     }
 
-    pub fn loaded(&mut self, now: MonoTime, key: K) {
+    pub(crate) fn loaded(&mut self, now: MonoTime, key: K) {
         if let Some(held) = self.held.get_mut(&key) {
             (held.phase, held.used_at) = (Phase::Unread, now);
         }
     }
 
     /// A client needs no more of the chunk.
-    pub fn finished(&mut self, key: K) {
+    pub(crate) fn finished(&mut self, key: K) {
         if let Some(held) = self.held.get_mut(&key).filter(|held| held.phase == Phase::Unread) {
             held.phase = Phase::Read;
         }
     }
 
-    pub fn failed(&mut self, key: K) {
+    pub(crate) fn failed(&mut self, key: K) {
         self.held.remove(&key);
     }
 
     /// Call it after each other change.
-    pub fn advance(&mut self, now: MonoTime) -> Vec<Step<K>> {
+    pub(crate) fn advance(&mut self, now: MonoTime) -> Vec<Step<K>> {
         let mut steps = Vec::new();
         while let Some((client, own, key, queued)) = self.next() {
             if !self.limits.downloads.admits(self.sum(|held| held.phase == Phase::Loading), queued.bytes) {
@@ -166,7 +166,7 @@ impl<K: Copy + Ord> ChunkAdmission<K> {
     }
 
     /// Drops what has not been wanted for a while, and read chunks beyond a limit that was lowered.
-    pub fn expire(&mut self, now: MonoTime) -> Vec<Step<K>> {
+    pub(crate) fn expire(&mut self, now: MonoTime) -> Vec<Step<K>> {
         let mut dropped = Vec::new();
         let mut keeps = |key: &K, is_over: bool| {
             dropped.extend(is_over.then_some(*key));

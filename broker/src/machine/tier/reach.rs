@@ -43,16 +43,16 @@ pub(crate) enum Outcome {
 
 impl BucketReach {
     /// Without a bucket there is nothing to wait for, also once the cluster gets one.
-    pub fn without_bucket() -> BucketReach {
+    pub(crate) fn without_bucket() -> BucketReach {
         BucketReach { standing: Standing::Admitted, ..BucketReach::default() }
     }
 
-    pub fn standing(&self) -> Standing {
+    pub(crate) fn standing(&self) -> Standing {
         self.standing
     }
 
     /// `has_errors`: another request to the bucket has failed since the last check.
-    pub fn is_due(&self, now: MonoTime, has_errors: bool) -> bool {
+    pub(crate) fn is_due(&self, now: MonoTime, has_errors: bool) -> bool {
         let Some((at, outcome)) = self.last else { return true };
         let pause = match outcome {
             Outcome::Failed | Outcome::FailedAlone => PAUSE_AFTER_FAILURE,
@@ -62,7 +62,7 @@ impl BucketReach {
         now.since(at) >= pause
     }
 
-    pub fn checked(&mut self, now: MonoTime, outcome: Outcome) {
+    pub(crate) fn checked(&mut self, now: MonoTime, outcome: Outcome) {
         self.last = Some((now, outcome));
         if outcome != Outcome::Read {
             self.failed(now);
@@ -81,12 +81,12 @@ impl BucketReach {
     }
 
     /// Also for a read on behalf of another broker.
-    pub fn failed(&mut self, now: MonoTime) {
+    pub(crate) fn failed(&mut self, now: MonoTime) {
         self.failed_at = Some(now);
     }
 
     /// Whether a read by this broker may exclude another. A bucket that fails now and then for all must not.
-    pub fn is_steady(&self, now: MonoTime) -> bool {
+    pub(crate) fn is_steady(&self, now: MonoTime) -> bool {
         self.standing != Standing::Excluded && self.failed_at.is_none_or(|at| now.since(at) >= STEADY_AFTER)
     }
 }

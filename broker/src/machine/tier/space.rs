@@ -48,14 +48,14 @@ pub(crate) enum Relief {
 
 impl Volume {
     /// Whether all uploaded segments go now, whatever `local.retention.*` says.
-    pub fn is_nearly_full(self) -> bool {
+    pub(crate) fn is_nearly_full(self) -> bool {
         let margin = (self.total_bytes / MARGIN_DIVISOR).min(MARGIN_BYTES_MAX);
         self.spare_bytes <= margin.max(self.bytes_per_second.saturating_mul(EVICTION_TIME.as_secs()))
     }
 
     /// Takes the largest replicas until the others pin half of the room, so that each roll and each object frees as much as it can.
     /// Returns their positions in `replicas`.
-    pub fn reliefs(self, replicas: &[(Footprint, Uploads)]) -> Vec<(usize, Relief)> {
+    pub(crate) fn reliefs(self, replicas: &[(Footprint, Uploads)]) -> Vec<(usize, Relief)> {
         let room = replicas.iter().map(|(log, _)| log.evictable_bytes).fold(self.spare_bytes, u64::saturating_add);
         let may_hurry = |uploads| match uploads {
             Uploads::Allowed => true,
@@ -83,7 +83,7 @@ impl Volume {
 
 impl Footprint {
     /// The last of `segments` is the active one.
-    pub fn of(segments: &[SegmentAge], uploaded_end: Offset) -> Footprint {
+    pub(crate) fn of(segments: &[SegmentAge], uploaded_end: Offset) -> Footprint {
         let (evictable, pinned) = segments.split_at(segments.partition_point(|one| one.next_offset <= uploaded_end));
         let bytes = |segments: &[SegmentAge]| segments.iter().map(|segment| segment.size_bytes).sum();
         let sealed_end = pinned.iter().rev().nth(1).map(|sealed| sealed.next_offset);

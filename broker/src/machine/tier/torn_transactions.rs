@@ -48,7 +48,7 @@ pub(crate) struct Verdict {
 
 impl ObjectFacts {
     /// Follows each transaction that crosses a border of this object to both of its ends.
-    pub fn judge<E>(&self, at: impl Fn(Offset) -> Result<Neighbour, E>) -> Result<Verdict, E> {
+    pub(crate) fn judge<E>(&self, at: impl Fn(Offset) -> Result<Neighbour, E>) -> Result<Verdict, E> {
         let Range { start, end } = self.offsets;
         let (mut verdict, mut open) = (Verdict::default(), Vec::new());
         for &(producer_id, marker) in self.continued.iter().flatten() {
@@ -125,7 +125,7 @@ pub(crate) struct CleanerBound {
 
 impl CleanerBound {
     /// `unstable`: from the last stable offset to the high watermark. Returns the bound, exclusive.
-    pub fn advance(&mut self, unstable: Range<Offset>) -> Offset {
+    pub(crate) fn advance(&mut self, unstable: Range<Offset>) -> Offset {
         if unstable.is_empty() {
             *self = CleanerBound { settled: unstable.end, pending: (unstable.end, unstable.end) };
         } else if unstable.start >= self.pending.1 {

@@ -19,7 +19,7 @@ pub(crate) struct Verification {
 }
 
 impl Verifications {
-    pub fn start(&mut self, id: ProducerId, epoch: ProducerEpoch, sequence: i32, now: MonoTime) {
+    pub(crate) fn start(&mut self, id: ProducerId, epoch: ProducerEpoch, sequence: i32, now: MonoTime) {
         if self.0.len() >= COUNT_MAX && !self.0.contains_key(&id) {
             self.0.pop_first();
         }
@@ -29,25 +29,25 @@ impl Verifications {
         *entry = Verification { lowest_sequence, ended_number: entry.ended_number, ..new };
     }
 
-    pub fn of(&self, id: ProducerId) -> Option<&Verification> {
+    pub(crate) fn of(&self, id: ProducerId) -> Option<&Verification> {
         self.0.get(&id)
     }
 
     /// Records that transaction `number` has ended.
-    pub fn ended(&mut self, id: ProducerId, number: i32) {
+    pub(crate) fn ended(&mut self, id: ProducerId, number: i32) {
         if let Some(entry) = self.0.get_mut(&id) {
             entry.ended_number = entry.ended_number.max(number);
         }
     }
 
     /// The producer's batch is in the log, which checks its sequences from now on.
-    pub fn appended(&mut self, id: ProducerId) {
+    pub(crate) fn appended(&mut self, id: ProducerId) {
         if let Some(entry) = self.0.get_mut(&id) {
             entry.lowest_sequence = i32::MAX;
         }
     }
 
-    pub fn expire(&mut self, now: MonoTime) {
+    pub(crate) fn expire(&mut self, now: MonoTime) {
         self.0.retain(|_, entry| now.since(entry.started_at) < RETENTION);
     }
 }

@@ -17,7 +17,7 @@ use crate::partition::partitions::Partition;
 
 impl BrokerLifecycle {
     /// Asks the coordinators to move this broker's leaderships away, and waits for that for a limited time.
-    pub async fn controlled_shutdown(&self, dirs: &LogDirs) {
+    pub(crate) async fn controlled_shutdown(&self, dirs: &LogDirs) {
         let began_at = self.services.clock.mono();
         let workers_until = began_at.plus(STOP_WORKER_WAIT);
         self.services.workers().send_all(move |writer| writer.plan_stop(began_at));

@@ -17,7 +17,7 @@ use crate::api::services::Services;
 pub(super) struct HeartbeatThread(Option<Runtime>);
 
 impl HeartbeatThread {
-    pub fn start(task: impl Future<Output = ()> + Send + 'static) -> io::Result<HeartbeatThread> {
+    pub(super) fn start(task: impl Future<Output = ()> + Send + 'static) -> io::Result<HeartbeatThread> {
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("heartbeats").enable_all().build()?;
         runtime.spawn(task);
         Ok(HeartbeatThread(Some(runtime)))

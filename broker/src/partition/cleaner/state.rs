@@ -63,7 +63,7 @@ pub(super) struct Failure {
 
 impl CleanerHandle {
     /// Has the replica compacted up to at least `end`, ahead of the others.
-    pub fn request(&self, partition: &Partition, end: Offset) {
+    pub(crate) fn request(&self, partition: &Partition, end: Offset) {
         let mut activity = partition.compaction.activity();
         activity.requested = activity.requested.max(Some(end));
         self.wake.notify_one();
@@ -71,26 +71,26 @@ impl CleanerHandle {
 }
 
 impl CompactionState {
-    pub fn mark(&self) -> RemovalMark {
+    pub(crate) fn mark(&self) -> RemovalMark {
         let removed_offset = Offset(self.removed_offset.load(Ordering::SeqCst));
         RemovalMark { removed_offset, version: self.version.load(Ordering::SeqCst) }
     }
 
-    pub fn publish(&self, mark: RemovalMark) {
+    pub(crate) fn publish(&self, mark: RemovalMark) {
         self.version.store(mark.version, Ordering::SeqCst);
         self.removed_offset.store(mark.removed_offset.0, Ordering::SeqCst);
     }
 
-    pub fn hold_removals(&self) -> RemovalHold<'_> {
+    pub(crate) fn hold_removals(&self) -> RemovalHold<'_> {
         self.holds.fetch_add(1, Ordering::SeqCst);
         RemovalHold(self)
     }
 
-    pub fn are_removals_held(&self) -> bool {
+    pub(crate) fn are_removals_held(&self) -> bool {
         self.holds.load(Ordering::SeqCst) > 0
     }
 
-    pub fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.activity().is_paused
     }
 

@@ -14,7 +14,7 @@ pub(super) struct Throttle {
 
 impl Throttle {
     /// Counts `bytes` and returns how long to wait at `rate` bytes per second.
-    pub fn delay(&self, now: MonoTime, bytes: u64, rate: u64) -> Duration {
+    pub(super) fn delay(&self, now: MonoTime, bytes: u64, rate: u64) -> Duration {
         let mut state = self.excess.lock();
         let ((before, at), rate) = (state.unwrap_or((0.0, now)), rate.max(1) as f64);
         let now = now.max(at);

@@ -55,12 +55,12 @@ pub(crate) enum Syncs {
 }
 
 impl Syncs {
-    pub fn of(config: &TopicConfig) -> Syncs {
+    pub(crate) fn of(config: &TopicConfig) -> Syncs {
         if flush_delay(config) <= PROMPT_DELAY_MAX { Syncs::Prompt } else { Syncs::Late }
     }
 
     /// The longest `flush.ms` in this budget.
-    pub fn delay_max(self) -> Duration {
+    pub(crate) fn delay_max(self) -> Duration {
         match self {
             Syncs::Prompt => PROMPT_DELAY_MAX,
             Syncs::Late => LATE_DELAY_MAX,
@@ -69,7 +69,7 @@ impl Syncs {
 }
 
 impl DirBudget {
-    pub fn new(syncs: Syncs) -> Arc<DirBudget> {
+    pub(crate) fn new(syncs: Syncs) -> Arc<DirBudget> {
         Arc::new(DirBudget {
             unsynced_bytes: AtomicU64::new(0),
             synced_bytes: AtomicU64::new(0),
@@ -81,13 +81,13 @@ impl DirBudget {
         })
     }
 
-    pub fn try_reserve(self: &Arc<Self>, bytes: u64, recent: &RecentBytes) -> Option<Reservation> {
+    pub(crate) fn try_reserve(self: &Arc<Self>, bytes: u64, recent: &RecentBytes) -> Option<Reservation> {
         let is_reserved = self.with(|machine| machine.try_reserve(bytes, recent));
         is_reserved.then(|| Reservation { budget: Arc::clone(self), bytes, turn: None })
     }
 
     /// Waits for a turn. Cancellation gives it up.
-    pub async fn reserve(self: &Arc<Self>, bytes: u64) -> Reservation {
+    pub(crate) async fn reserve(self: &Arc<Self>, bytes: u64) -> Reservation {
         let (sender, mut admitted) = oneshot::channel();
         let turn = Some(self.with(|machine| machine.enqueue(bytes, sender)));
         let reservation = Reservation { budget: Arc::clone(self), bytes, turn };
@@ -100,20 +100,20 @@ impl DirBudget {
     }
 
     /// Takes in what the logs have written and synced, and admits those that now have room.
-    pub fn update(&self) {
+    pub(crate) fn update(&self) {
         self.with(|_| ());
     }
 
     /// Whether a client or a follower has had to wait since the last call.
-    pub fn take_has_delayed(&self) -> bool {
+    pub(crate) fn take_has_delayed(&self) -> bool {
         self.has_delayed.swap(false, Ordering::Relaxed) | self.with(|machine| machine.has_waiters())
     }
 
-    pub fn unsynced_bytes(&self) -> u64 {
+    pub(crate) fn unsynced_bytes(&self) -> u64 {
         self.unsynced_bytes.load(Ordering::Relaxed)
     }
 
-    pub fn stored_bytes(&self) -> u64 {
+    pub(crate) fn stored_bytes(&self) -> u64 {
         self.stored_bytes.load(Ordering::Relaxed)
     }
 
@@ -139,11 +139,11 @@ impl Drop for Reservation {
 }
 
 impl UnsyncedBytes {
-    pub fn new(budget: Arc<DirBudget>) -> UnsyncedBytes {
+    pub(crate) fn new(budget: Arc<DirBudget>) -> UnsyncedBytes {
         UnsyncedBytes { budget, bytes: 0, flushing_bytes: 0 }
     }
 
-    pub fn written(&mut self, bytes: u64, is_budgeted: bool) {
+    pub(crate) fn written(&mut self, bytes: u64, is_budgeted: bool) {
         self.budget.stored_bytes.fetch_add(bytes, Ordering::Relaxed);
         if is_budgeted {
             self.bytes += bytes;
@@ -151,12 +151,12 @@ impl UnsyncedBytes {
         }
     }
 
-    pub fn flush_began(&mut self) {
+    pub(crate) fn flush_began(&mut self) {
         self.flushing_bytes = self.bytes;
     }
 
     /// `extra_bytes`: what the flush took in while it waited.
-    pub fn flush_ended(&mut self, extra_bytes: u64) {
+    pub(crate) fn flush_ended(&mut self, extra_bytes: u64) {
         let bytes = (std::mem::take(&mut self.flushing_bytes) + extra_bytes).min(self.bytes);
         self.bytes -= bytes;
         self.budget.unsynced_bytes.fetch_sub(bytes, Ordering::Relaxed);
@@ -164,7 +164,7 @@ impl UnsyncedBytes {
     }
 
     /// No flush is going to release the bytes.
-    pub fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         if self.bytes > 0 {
             self.budget.unsynced_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
             (self.bytes, self.flushing_bytes) = (0, 0);
@@ -173,7 +173,7 @@ impl UnsyncedBytes {
     }
 
     /// Whether a follower must fetch no more of this log until a flush of it ends.
-    pub fn pauses_follower(&self, is_behind: bool) -> bool {
+    pub(crate) fn pauses_follower(&self, is_behind: bool) -> bool {
         let pauses =
             self.bytes > LIGHT_LOG_BYTES_MAX && !self.budget.with(|machine| machine.has_room_for_follower(is_behind));
         if pauses {

@@ -21,7 +21,7 @@ use tracing::{error, warn};
 
 /// Files that remain when it is dropped are deleted at the next start.
 #[derive(Debug)]
-pub struct FileDeleter(Sender<Request>);
+pub(crate) struct FileDeleter(Sender<Request>);
 
 enum Request {
     Remove(Deletion),
@@ -37,7 +37,7 @@ enum Request {
 type Deletion = (Instant, PathBuf);
 
 impl FileDeleter {
-    pub fn start(disk: Arc<dyn Disk>) -> FileDeleter {
+    pub(crate) fn start(disk: Arc<dyn Disk>) -> FileDeleter {
         let (sender, deletions) = channel();
         let spawned = std::thread::Builder::new()
             .name("sweeper".to_owned())
@@ -50,7 +50,7 @@ impl FileDeleter {
     }
 
     /// Deletes a file, or a directory with its contents. Naming a path twice does no harm.
-    pub fn remove(&self, path: PathBuf, after: Duration) {
+    pub(crate) fn remove(&self, path: PathBuf, after: Duration) {
         // Fails only if the thread could not start, which was logged.
         let _ = self.0.send(Request::Remove((Instant::now() + after, path)));
     }

@@ -27,7 +27,7 @@ pub struct Flushers {
 }
 
 /// The callback that receives a flush's outcome.
-pub type Done = Box<dyn FnOnce(FlushOutcome) + Send>;
+pub(crate) type Done = Box<dyn FnOnce(FlushOutcome) + Send>;
 
 #[derive(Debug)]
 struct Pool {

@@ -131,7 +131,7 @@ pub fn stored_identity(disk: &dyn Disk, paths: &[PathBuf]) -> Result<Option<Iden
 }
 
 /// The directory ids to register for directories that do not exist yet.
-pub fn new_directory_ids(count: usize) -> Vec<TopicId> {
+pub(crate) fn new_directory_ids(count: usize) -> Vec<TopicId> {
     (0..count).map(|_| TopicId(*uuid::Uuid::new_v4().as_bytes())).collect()
 }
 

@@ -1,7 +1,7 @@
 //! The log directories, and the threads that sync and delete their files.
 
 pub(crate) mod budget;
-pub mod file_deleter;
-pub mod flusher;
-pub mod log_dirs;
-pub mod resources;
+pub(crate) mod file_deleter;
+pub(crate) mod flusher;
+pub(crate) mod log_dirs;
+pub(crate) mod resources;

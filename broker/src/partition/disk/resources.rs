@@ -45,11 +45,11 @@ struct State {
 
 impl Resources {
     /// Cause and remedy, while writes are refused.
-    pub fn shortage(&self) -> Option<String> {
+    pub(crate) fn shortage(&self) -> Option<String> {
         self.state().shortage.clone()
     }
 
-    pub fn set_deferred(&self, tp: &TopicPartition, is_deferred: bool) {
+    pub(crate) fn set_deferred(&self, tp: &TopicPartition, is_deferred: bool) {
         let key = (tp.topic.clone(), tp.partition);
         match is_deferred {
             true => self.state().deferred.insert(key),
@@ -58,45 +58,48 @@ impl Resources {
     }
 
     /// The deferred replicas, after forgetting those that are no longer wanted.
-    pub fn deferred(&self, is_wanted: impl Fn(&TopicName, PartitionIndex) -> bool) -> Vec<(TopicName, PartitionIndex)> {
+    pub(crate) fn deferred(
+        &self,
+        is_wanted: impl Fn(&TopicName, PartitionIndex) -> bool,
+    ) -> Vec<(TopicName, PartitionIndex)> {
         let mut state = self.state();
         state.deferred.retain(|(topic, index)| is_wanted(topic, *index));
         state.deferred.iter().cloned().collect()
     }
 
-    pub fn set_awaits_space(&self, dir: &Path, is_waiting: bool) {
+    pub(crate) fn set_awaits_space(&self, dir: &Path, is_waiting: bool) {
         match is_waiting {
             true => self.state().awaiting_space.insert(dir.to_owned()),
             false => self.state().awaiting_space.remove(dir),
         };
     }
 
-    pub fn volumes(&self) -> BTreeMap<PathBuf, Volume> {
+    pub(crate) fn volumes(&self) -> BTreeMap<PathBuf, Volume> {
         self.state().volumes.clone()
     }
 
-    pub fn set_volumes(&self, volumes: BTreeMap<PathBuf, Volume>) {
+    pub(crate) fn set_volumes(&self, volumes: BTreeMap<PathBuf, Volume>) {
         self.state().volumes = volumes;
     }
 
     /// The log directories that evict all they can.
-    pub fn nearly_full(&self) -> BTreeSet<PathBuf> {
+    pub(crate) fn nearly_full(&self) -> BTreeSet<PathBuf> {
         self.volumes().into_iter().filter(|(_, volume)| volume.is_nearly_full()).map(|(path, _)| path).collect_tree()
     }
 
-    pub fn reach(&self) -> MutexGuard<'_, BucketReach> {
+    pub(crate) fn reach(&self) -> MutexGuard<'_, BucketReach> {
         self.reach.lock()
     }
 
-    pub fn bucket_error(&self) -> Option<BucketError> {
+    pub(crate) fn bucket_error(&self) -> Option<BucketError> {
         self.state().bucket_error.clone()
     }
 
-    pub fn set_bucket_error(&self, error: Option<BucketError>) {
+    pub(crate) fn set_bucket_error(&self, error: Option<BucketError>) {
         self.state().bucket_error = error;
     }
 
-    pub fn report(&self) -> v1::BrokerResources {
+    pub(crate) fn report(&self) -> v1::BrokerResources {
         let budget = Budget::current();
         let is_excluded = self.reach().standing() == Standing::Excluded;
         v1::BrokerResources {

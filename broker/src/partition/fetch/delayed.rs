@@ -26,7 +26,7 @@ pub struct FetchWaiters {
 
 /// Owns a [`FetchWait`]. Dropping it ends the wait, and lets partitions that never signalled discard their entries.
 #[derive(Debug)]
-pub struct DelayedFetch(Arc<FetchWait>);
+pub(crate) struct DelayedFetch(Arc<FetchWait>);
 
 impl FetchWaiters {
     /// Registers `wait` for one signal with `index`. The caller must check the partition afterwards, because it may have
@@ -75,11 +75,11 @@ impl FetchWait {
 }
 
 impl DelayedFetch {
-    pub fn new() -> DelayedFetch {
+    pub(crate) fn new() -> DelayedFetch {
         DelayedFetch(Arc::new(FetchWait::default()))
     }
 
-    pub fn wait(&self) -> &Arc<FetchWait> {
+    pub(crate) fn wait(&self) -> &Arc<FetchWait> {
         &self.0
     }
 
@@ -89,7 +89,7 @@ impl DelayedFetch {
     }
 
     /// Waits for a signal, and returns the indexes of the partitions that have signalled since the last call.
-    pub async fn signalled(&self) -> Vec<usize> {
+    pub(crate) async fn signalled(&self) -> Vec<usize> {
         wakeups::until(&self.0.waker, || Some(self.take_signalled()).filter(|signalled| !signalled.is_empty())).await
     }
 }

@@ -1,7 +1,7 @@
 //! Reads records for fetches and lag reports, without entering a worker.
 
-pub mod delayed;
+pub(crate) mod delayed;
 pub(crate) mod failure;
-pub mod prefetcher;
-pub mod reader;
+pub(crate) mod prefetcher;
+pub(crate) mod reader;
 pub(crate) mod unread;

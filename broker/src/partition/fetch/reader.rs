@@ -23,7 +23,7 @@ use crate::partition::partitions::{LocalTopic, Partition, Visible};
 use crate::partition::tier::read::{Chunk, Miss, Place, TierReader, is_evicted};
 
 /// Reads the partitions of one fetch, which it looks up once.
-pub struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     manager: &'a ReplicaManager,
     bounds: ReadBounds,
     wanted: &'a [Wanted],
@@ -42,7 +42,7 @@ struct TierReads {
 
 /// The limits and options that apply to all partitions of a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReadBounds {
+pub(crate) struct ReadBounds {
     pub bytes_max: usize,
     /// Up to the last stable offset, with the aborted transactions (read_committed).
     pub committed_only: bool,
@@ -56,7 +56,7 @@ pub struct ReadBounds {
 
 /// The result of reading one partition.
 #[derive(Clone, Debug)]
-pub struct PartitionRead {
+pub(crate) struct PartitionRead {
     pub error: ErrorCode,
     pub visible: Visible,
     pub slices: Vec<FileSlice>,
@@ -73,12 +73,12 @@ pub struct PartitionRead {
 }
 
 impl PartitionRead {
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.slices.iter().map(|slice| slice.length).sum()
     }
 
     /// Whether the response carries a diverging epoch or a preferred replica.
-    pub fn has_redirect(&self) -> bool {
+    pub(crate) fn has_redirect(&self) -> bool {
         self.diverging.is_some() || self.preferred.is_some()
     }
 
@@ -101,7 +101,7 @@ impl PartitionRead {
 }
 
 impl<'a> Reader<'a> {
-    pub fn new(manager: &'a ReplicaManager, bounds: ReadBounds, wanted: &'a [Wanted]) -> Reader<'a> {
+    pub(crate) fn new(manager: &'a ReplicaManager, bounds: ReadBounds, wanted: &'a [Wanted]) -> Reader<'a> {
         let mut topic: Option<(&TopicKey, Option<Arc<LocalTopic>>)> = None;
         let mut found = Vec::with_capacity(wanted.len());
         for wanted in wanted {
@@ -149,7 +149,7 @@ impl<'a> Reader<'a> {
 
     /// Reads the partitions in order, so earlier ones use the byte limit first. Reads that miss the page cache run on
     /// other threads.
-    pub async fn read_all(&self) -> Vec<PartitionRead> {
+    pub(crate) async fn read_all(&self) -> Vec<PartitionRead> {
         let mut left = self.bounds.bytes_max;
         let mut any = false;
         let mut unyielded_bytes = 0;
@@ -224,7 +224,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Records the reads of a response: traffic, offsets out of range, and the chunks that were served.
-    pub fn count_out(&self, reads: &[PartitionRead]) {
+    pub(crate) fn count_out(&self, reads: &[PartitionRead]) {
         for (found, read) in self.found.iter().zip(reads) {
             let bytes = read.bytes();
             if let (Ok(partition), true) = (found, bytes > 0) {
@@ -241,7 +241,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Registers `parked` for a signal, as `index`, when the partition's visible end moves.
-    pub fn park(&self, index: usize, parked: &DelayedFetch) {
+    pub(crate) fn park(&self, index: usize, parked: &DelayedFetch) {
         if let Some(Ok(partition)) = self.found.get(index) {
             partition.waiters.park(index, parked.wait());
         }
@@ -251,7 +251,7 @@ impl<'a> Reader<'a> {
     ///
     /// If the next batch does not fit, or the records are from the bucket, the whole size limit counts, because waiting
     /// would add nothing to the response.
-    pub fn available(&self, index: usize) -> Option<u64> {
+    pub(crate) fn available(&self, index: usize) -> Option<u64> {
         let plan = match self.plan(index, self.bounds.bytes_max, true) {
             Ok(plan) => plan,
             Err(read) => return (!read.error.is_error()).then_some(0),

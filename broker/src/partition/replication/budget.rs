@@ -31,7 +31,13 @@ pub(crate) struct CommitShare {
 
 impl IsrBudgets {
     /// If the share has to wait, `admitted` is notified at its turn.
-    pub fn request(&self, isr: &[NodeId], write: Write, recent: &RecentBytes, admitted: Arc<Notify>) -> CommitShare {
+    pub(crate) fn request(
+        &self,
+        isr: &[NodeId],
+        write: Write,
+        recent: &RecentBytes,
+        admitted: Arc<Notify>,
+    ) -> CommitShare {
         let budget = self.budget(isr);
         let ticket = budget.with(|machine, now| machine.request(now, write, recent, admitted));
         CommitShare { budget, ticket, is_committed: false }
@@ -59,7 +65,7 @@ impl IsrBudget {
 }
 
 impl CommitShare {
-    pub fn must_wait(&mut self) -> bool {
+    pub(crate) fn must_wait(&mut self) -> bool {
         if self.ticket.is_waiting() {
             self.budget.with(|machine, now| {
                 machine.check_stalls(now).iter().for_each(|waiter| waiter.notify_one());

@@ -27,7 +27,7 @@ struct Queue {
 
 /// What the fetcher must do for a partition after its writer has applied a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Next {
+pub(crate) enum Next {
     Ask(FetchId, FetchPosition),
     /// Keep the outstanding fetch.
     Stands,
@@ -39,7 +39,7 @@ pub enum Next {
 
 /// The handle through which a writer reports its [`Next`] step. Dropping it unused reports [`Next::Gone`].
 #[derive(Debug)]
-pub struct FetchCompletion {
+pub(crate) struct FetchCompletion {
     pub(crate) link: FetchLink,
     pub(crate) number: u64,
     pub(crate) id: FetchId,
@@ -61,23 +61,23 @@ impl Queue {
 }
 
 impl Events {
-    pub fn new() -> Events {
+    pub(crate) fn new() -> Events {
         Events(Arc::new(Queue { events: Mutex::new(Some(Vec::new())), waker: AtomicWaker::new() }))
     }
 
-    pub fn link(&self) -> FetchLink {
+    pub(crate) fn link(&self) -> FetchLink {
         FetchLink(Arc::clone(&self.0))
     }
 
     /// Swaps all events into `taken`, which must be empty.
-    pub fn take(&self, taken: &mut Vec<Event>) {
+    pub(crate) fn take(&self, taken: &mut Vec<Event>) {
         if let Some(events) = self.0.events().as_mut() {
             std::mem::swap(events, taken);
         }
     }
 
     /// Resolves when there is an event to take.
-    pub async fn arrived(&self) {
+    pub(crate) async fn arrived(&self) {
         wakeups::until(&self.0.waker, || self.0.events().as_ref()?.first().map(|_| ())).await;
     }
 }
@@ -108,11 +108,11 @@ impl FetchLink {
 
 impl FetchCompletion {
     /// The fetch that is answered.
-    pub fn id(&self) -> FetchId {
+    pub(crate) fn id(&self) -> FetchId {
         self.id
     }
 
-    pub fn done(mut self, next: Next) {
+    pub(crate) fn done(mut self, next: Next) {
         self.is_done = true;
         self.link.send(Event::Done(self.number, next));
     }

@@ -83,18 +83,18 @@ pub(crate) enum Job {
 }
 
 impl Integrity {
-    pub fn state(&self) -> MutexGuard<'_, IntegrityState> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, IntegrityState> {
         self.state.lock()
     }
 
     /// Has the scrubber verify the batches around `offset` soon.
-    pub fn suspect(&self, tp: TopicPartition, offset: Offset) {
+    pub(crate) fn suspect(&self, tp: TopicPartition, offset: Offset) {
         self.state().suspects.insert(tp, offset);
         self.scrub_wanted.notify_one();
     }
 
     /// Suspects the offset at which a read from `from` has failed, unless it was only outside the log.
-    pub fn suspect_after(&self, tp: TopicPartition, from: Offset, error: &ReadError) {
+    pub(crate) fn suspect_after(&self, tp: TopicPartition, from: Offset, error: &ReadError) {
         match error {
             ReadError::OutOfRange { .. } => {}
             ReadError::Corrupt { offset } => self.suspect(tp, *offset),
@@ -103,34 +103,34 @@ impl Integrity {
     }
 
     /// Logs a reader's error, and suspects its offset.
-    pub fn read_failed(&self, tp: TopicPartition, offset: Offset, error: &ReadError) {
+    pub(crate) fn read_failed(&self, tp: TopicPartition, offset: Offset, error: &ReadError) {
         if self.failed_reads.failed_as(&tp, Duration::ZERO).is_some() {
             error!(%tp, %offset, %error, "a log cannot be read");
         }
         self.suspect_after(tp, offset, error);
     }
 
-    pub fn want_restart(&self, tp: TopicPartition) {
+    pub(crate) fn want_restart(&self, tp: TopicPartition) {
         self.state().restarts.insert(tp);
         self.restart_wanted.notify_one();
     }
 
     /// The first cause is kept.
-    pub fn failed(&self, tp: TopicPartition, cause: Cause) {
+    pub(crate) fn failed(&self, tp: TopicPartition, cause: Cause) {
         self.state().failed.entry(tp).or_insert(cause);
         self.repair_wanted.notify_one();
     }
 
-    pub fn damaged(&self, tp: TopicPartition, replica: DamagedReplica) {
+    pub(crate) fn damaged(&self, tp: TopicPartition, replica: DamagedReplica) {
         error!(%tp, cause = %replica.cause, "the replica is out of service until it is copied from a good one");
         self.state().damaged.insert(tp, replica);
     }
 
-    pub fn is_damaged(&self, tp: &TopicPartition) -> bool {
+    pub(crate) fn is_damaged(&self, tp: &TopicPartition) -> bool {
         self.state().damaged.contains_key(tp)
     }
 
-    pub fn job_ended(&self, tp: &TopicPartition, result: Job) {
+    pub(crate) fn job_ended(&self, tp: &TopicPartition, result: Job) {
         if let Some(replica) = self.state().damaged.get_mut(tp) {
             replica.job = result;
         }
@@ -138,7 +138,7 @@ impl Integrity {
     }
 
     /// The replica gives up the lead, so that the operator can remove the cause or elect another one.
-    pub fn salvage_failed(&self, tp: &TopicPartition, epoch: LeaderEpoch, error: &str) {
+    pub(crate) fn salvage_failed(&self, tp: &TopicPartition, epoch: LeaderEpoch, error: &str) {
         if let Some(replica) = self.state().damaged.get_mut(tp) {
             replica.active_epoch = Some(epoch);
             replica.cause = Cause::Damage(format!("its files could not be rewritten: {error}"));
@@ -146,7 +146,7 @@ impl Integrity {
     }
 
     /// The damaged replicas that the cluster may still count on.
-    pub fn withdrawals(&self, node: NodeId, image: &Image) -> Vec<WithdrawnReplica> {
+    pub(crate) fn withdrawals(&self, node: NodeId, image: &Image) -> Vec<WithdrawnReplica> {
         let state = self.state();
         let withdrawals = state.damaged.iter().filter_map(|(tp, replica)| {
             let RepairStep::Withdraw(epoch) = replica.next_step(tp, node, image) else { return None };
@@ -158,7 +158,7 @@ impl Integrity {
 }
 
 impl DamagedReplica {
-    pub fn next_step(&self, tp: &TopicPartition, node: NodeId, image: &Image) -> RepairStep {
+    pub(crate) fn next_step(&self, tp: &TopicPartition, node: NodeId, image: &Image) -> RepairStep {
         let partition = image.topic_by_id(self.topic_id).and_then(|topic| topic.partitions.get(&tp.partition));
         next_step(node, partition, self.active_epoch)
     }

@@ -14,6 +14,6 @@ pub struct Outgoing {
     pub proposal: IsrProposal,
 }
 
-pub type ProposalSender = mpsc::UnboundedSender<Outgoing>;
+pub(crate) type ProposalSender = mpsc::UnboundedSender<Outgoing>;
 
-pub type ProposalQueue = mpsc::UnboundedReceiver<Outgoing>;
+pub(crate) type ProposalQueue = mpsc::UnboundedReceiver<Outgoing>;

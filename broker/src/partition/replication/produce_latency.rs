@@ -21,12 +21,12 @@ pub(crate) struct ProduceLatency {
 }
 
 impl ProduceLatency {
-    pub fn add(&self, latency: Duration) {
+    pub(crate) fn add(&self, latency: Duration) {
         self.total_micros.fetch_add(latency.as_micros() as u64, Ordering::Relaxed);
         self.count.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub fn end_period(&self, now: MonoTime, strain: &mut ClientStrain, is_moving: bool) {
+    pub(crate) fn end_period(&self, now: MonoTime, strain: &mut ClientStrain, is_moving: bool) {
         let is_moving = self.has_paused.swap(false, Ordering::Relaxed) || is_moving;
         let total = Duration::from_micros(self.total_micros.swap(0, Ordering::Relaxed));
         let is_strained = strain.observe(total, self.count.swap(0, Ordering::Relaxed), is_moving);
@@ -36,12 +36,12 @@ impl ProduceLatency {
     }
 
     /// In the last period.
-    pub fn is_strained(&self) -> bool {
+    pub(crate) fn is_strained(&self) -> bool {
         self.is_strained.load(Ordering::Relaxed)
     }
 
     /// How long a reader pauses for producers after one piece of its backlog. `piece` is evaluated only while they are delayed.
-    pub fn pause(
+    pub(crate) fn pause(
         &self,
         now: MonoTime,
         reader: BacklogReader,

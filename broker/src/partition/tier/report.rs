@@ -26,7 +26,7 @@ pub(crate) struct TierSurvey {
 
 impl TierSurvey {
     /// Visits no partition in a cluster without a bucket.
-    pub fn of(manager: &ReplicaManager) -> TierSurvey {
+    pub(crate) fn of(manager: &ReplicaManager) -> TierSurvey {
         let (image, now) = (Arc::clone(&manager.image()), manager.clock.wall());
         let (mut survey, mut problems) = (TierSurvey::default(), Problems::default());
         let health = &mut survey.health;

@@ -56,7 +56,7 @@ pub(crate) enum Activity {
 }
 
 impl TierState {
-    pub fn load(&self) -> Option<Arc<Tier>> {
+    pub(crate) fn load(&self) -> Option<Arc<Tier>> {
         self.0.load_full()
     }
 
@@ -68,14 +68,14 @@ impl TierState {
     }
 
     /// Has the manifest compared with the bucket (REPLICATION S14).
-    pub fn suspect(&self) {
+    pub(crate) fn suspect(&self) {
         if let Some(tier) = self.load() {
             tier.status().is_suspect = true;
         }
     }
 
     /// `None` clears the problem.
-    pub fn report(&self, activity: Activity, problem: Option<String>) {
+    pub(crate) fn report(&self, activity: Activity, problem: Option<String>) {
         let Some(tier) = self.load() else { return };
         match problem {
             Some(problem) => tier.status().problems.insert(activity, problem),
@@ -85,12 +85,12 @@ impl TierState {
 }
 
 impl Tier {
-    pub fn status(&self) -> MutexGuard<'_, TierStatus> {
+    pub(crate) fn status(&self) -> MutexGuard<'_, TierStatus> {
         self.status.lock().expect("no code panics while it holds this lock")
     }
 
     /// The head, if clients read the records below the local start from its objects.
-    pub fn history(&self) -> Option<&Arc<BucketHead>> {
+    pub(crate) fn history(&self) -> Option<&Arc<BucketHead>> {
         let has_history = |head: &BucketHead| self.config.is_enabled || head.log_start_offset < head.end_offset;
         self.head.as_ref().filter(|head| !head.is_backup && has_history(head))
     }

@@ -15,7 +15,7 @@ use crate::partition::replication::fetch_link::{FetchCompletion, FetchLink, Next
 
 /// A leader's response for one partition, for its writer to apply.
 #[derive(Debug)]
-pub struct Copied {
+pub(crate) struct Copied {
     pub answer: FetchAnswer,
     /// Whole, validated batches. Empty unless the response has records.
     pub records: Bytes,

@@ -27,7 +27,7 @@ pub(super) struct LossGuard {
 
 impl LossGuard {
     /// Whether the replica has been elected and must not serve yet.
-    pub fn is_waiting(&self) -> bool {
+    pub(super) fn is_waiting(&self) -> bool {
         self.check.as_ref().is_some_and(|check| check.is_waiting())
     }
 }

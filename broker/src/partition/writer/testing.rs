@@ -26,11 +26,11 @@ use crate::partition::worker::WorkerEnv;
 use crate::transport::request_budget::ByteBudget;
 
 /// On broker 2, of a topic whose records may wait for their flush, with an empty log.
-pub fn writer() -> (LogDir, PartitionWriter) {
+pub(super) fn writer() -> (LogDir, PartitionWriter) {
     writer_on(SimDisk::new())
 }
 
-pub fn writer_on(disk: SimDisk) -> (LogDir, PartitionWriter) {
+pub(super) fn writer_on(disk: SimDisk) -> (LogDir, PartitionWriter) {
     let (topic, topic_id) = (TopicName::new("t").unwrap(), TopicId([1; 16]));
     let identity = DirIdentity { cluster_id: "c".into(), node_id: NodeId(2), new_directory_id: TopicId([2; 16]) };
     let dir = LogDir::open(Arc::new(disk), Path::new("/data"), &identity, LogDirConfig::default()).unwrap();
@@ -65,7 +65,7 @@ pub fn writer_on(disk: SimDisk) -> (LogDir, PartitionWriter) {
 }
 
 /// Broker 2 leads, and all `replicas` are in sync.
-pub fn led_by_us(replicas: &[NodeId]) -> PartitionImage {
+pub(super) fn led_by_us(replicas: &[NodeId]) -> PartitionImage {
     PartitionImage {
         replicas: replicas.to_vec(),
         isr: replicas.to_vec(),
@@ -82,7 +82,7 @@ pub fn led_by_us(replicas: &[NodeId]) -> PartitionImage {
 }
 
 /// Queues a batch of one record for the next write.
-pub async fn enqueue_one(writer: &mut PartitionWriter, required: RequiredAcks) -> Arc<Acks> {
+pub(super) async fn enqueue_one(writer: &mut PartitionWriter, required: RequiredAcks) -> Arc<Acks> {
     let mut builder = RecordBatchBuilder::new(Compression::None);
     builder.append(Timestamp(1), None, Some(b"v"), &[]);
     let (acks, mut duties) = Acks::new(1);

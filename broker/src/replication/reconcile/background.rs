@@ -47,7 +47,7 @@ enum Ended {
 
 impl FileWork {
     /// An index before which no removed replica waits for its deletion. `None` if none waits.
-    pub fn cleared_index(&self) -> Option<u64> {
+    pub(super) fn cleared_index(&self) -> Option<u64> {
         self.refused_after.or(self.deleting_after).or(self.gone_after)
     }
 }

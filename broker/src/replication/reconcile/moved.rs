@@ -94,7 +94,7 @@ impl Reconciler {
 
 impl MovedLogs {
     /// The next start finds the logs again.
-    pub async fn close(&mut self) {
+    pub(super) async fn close(&mut self) {
         let logs = Vec::from_iter(std::mem::take(&mut self.waiting).into_values().flatten().filter_map(Waiting::stop));
         let closed = spawn_blocking(move || {
             for error in logs.into_iter().filter_map(|found| found.log.close().err()) {

@@ -14,7 +14,7 @@ use crate::partition::replication::fetch_link::Next;
 
 /// Every partition that is fetched from one leader, by its number.
 #[derive(Debug, Default)]
-pub struct Entries {
+pub(super) struct Entries {
     all: BTreeMap<u64, Entry>,
     by_key: HashMap<(TopicId, PartitionIndex), u64>,
     /// Partitions that are ready, with a position that the leader does not know yet.
@@ -51,7 +51,7 @@ struct Entry {
 }
 
 impl Entries {
-    pub fn ask(&mut self, partition: &Arc<Partition>, id: FetchId, position: FetchPosition) {
+    pub(super) fn ask(&mut self, partition: &Arc<Partition>, id: FetchId, position: FetchPosition) {
         let number = partition.number;
         let entry = self.all.entry(number).or_insert_with(|| Entry {
             partition: Arc::clone(partition),
@@ -89,7 +89,7 @@ impl Entries {
         }
     }
 
-    pub fn forget(&mut self, number: u64) {
+    pub(super) fn forget(&mut self, number: u64) {
         self.news.remove(&number);
         self.unflushed.remove(&number);
         self.waiting.remove(&number);
@@ -108,13 +108,13 @@ impl Entries {
     }
 
     /// Notes that the partition's writer has been given a response.
-    pub fn begin_applying(&mut self, number: u64) {
+    pub(super) fn begin_applying(&mut self, number: u64) {
         self.applying.insert(number);
     }
 
     /// Notes that the writer has applied the response. A backoff doubles up to `wait_max`. It starts short, because a
     /// new leader often learns of its role only a moment after its followers.
-    pub fn done(&mut self, number: u64, next: Next, wait_max: Duration, jitter: f64) {
+    pub(super) fn done(&mut self, number: u64, next: Next, wait_max: Duration, jitter: f64) {
         self.applying.remove(&number);
         match next {
             Next::Ask(id, position) => {
@@ -152,20 +152,20 @@ impl Entries {
     }
 
     /// Schedules a pause of a move, which begins when the writer has applied the response.
-    pub fn schedule_pause(&mut self, number: u64, wait: Duration) {
+    pub(super) fn schedule_pause(&mut self, number: u64, wait: Duration) {
         if let Some(entry) = self.all.get_mut(&number) {
             entry.scheduled_pause = Some(wait);
         }
     }
 
     /// Whether a moving replica, which now lags by `lag` records, has stopped catching up.
-    pub fn is_stuck(&mut self, number: u64, now: MonoTime, lag: i64) -> bool {
+    pub(super) fn is_stuck(&mut self, number: u64, now: MonoTime, lag: i64) -> bool {
         let Some(entry) = self.all.get_mut(&number) else { return false };
         entry.progress.get_or_insert_with(|| Progress::new(now, lag)).is_stuck(now, lag)
     }
 
     /// Begins the scheduled pause, if the replica is still moving.
-    pub fn begin_pause(&mut self, number: u64) {
+    pub(super) fn begin_pause(&mut self, number: u64) {
         let Some(entry) = self.all.get_mut(&number).filter(|entry| entry.partition.is_arriving()) else { return };
         if let Some(wait) = entry.scheduled_pause.take() {
             entry.is_held = true;
@@ -174,7 +174,7 @@ impl Entries {
     }
 
     /// The partitions whose backoff or pause has ended.
-    pub fn awake(&mut self, now: Instant) -> Vec<Arc<Partition>> {
+    pub(super) fn awake(&mut self, now: Instant) -> Vec<Arc<Partition>> {
         let mut awake = Vec::new();
         while let Some((until, number)) = self.later.first().copied().filter(|(until, _)| *until <= now) {
             self.later.remove(&(until, number));
@@ -188,29 +188,29 @@ impl Entries {
 
     /// When the fetcher must wake up. `limits` are the deadlines of the oldest request and of the wait for flushes. They
     /// are ignored while writers apply a response: the fetcher cannot act on them then, and would spin on a passed one.
-    pub fn next_wakeup(&self, limits: [Option<Instant>; 2]) -> Option<Instant> {
+    pub(super) fn next_wakeup(&self, limits: [Option<Instant>; 2]) -> Option<Instant> {
         let limits = limits.into_iter().flatten().filter(|_| self.are_writers_idle());
         limits.chain(self.later.first().map(|(until, _)| *until)).min()
     }
 
-    pub fn are_writers_idle(&self) -> bool {
+    pub(super) fn are_writers_idle(&self) -> bool {
         self.applying.is_empty()
     }
 
-    pub fn any_ready(&self) -> bool {
+    pub(super) fn any_ready(&self) -> bool {
         self.all.len() > self.waiting.len()
     }
 
-    pub fn has_news(&self) -> bool {
+    pub(super) fn has_news(&self) -> bool {
         !self.news.is_empty()
     }
 
-    pub fn any_unflushed(&self) -> bool {
+    pub(super) fn any_unflushed(&self) -> bool {
         !self.unflushed.is_empty()
     }
 
     /// The positions for request number `request`: the changed ones, or all if it `is_first` in its session.
-    pub fn take_asked(&mut self, request: u64, is_first: bool) -> Vec<(Arc<Partition>, FetchPosition)> {
+    pub(super) fn take_asked(&mut self, request: u64, is_first: bool) -> Vec<(Arc<Partition>, FetchPosition)> {
         let mut numbers = std::mem::take(&mut self.news);
         if is_first {
             numbers.extend(self.all.keys().filter(|number| !self.waiting.contains(number)));
@@ -229,12 +229,12 @@ impl Entries {
         asked
     }
 
-    pub fn take_forgotten(&mut self) -> Vec<(TopicId, PartitionIndex)> {
+    pub(super) fn take_forgotten(&mut self) -> Vec<(TopicId, PartitionIndex)> {
         std::mem::take(&mut self.forgotten)
     }
 
     /// The fetch of partition `key` that the response to request number `request` answers.
-    pub fn answered(
+    pub(super) fn answered(
         &self,
         key: (TopicId, PartitionIndex),
         request: u64,
@@ -245,7 +245,7 @@ impl Entries {
     }
 
     /// Resets the session after a disconnect, so that the next request lists all ready partitions.
-    pub fn start_over(&mut self) {
+    pub(super) fn start_over(&mut self) {
         self.forgotten.clear();
         for (number, entry) in &mut self.all {
             entry.is_in_session = false;

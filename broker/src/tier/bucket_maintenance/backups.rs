@@ -37,7 +37,7 @@ enum Download {
 }
 
 impl<'a> Backups<'a> {
-    pub fn new(task: Maintenance<'a>) -> Backups<'a> {
+    pub(super) fn new(task: Maintenance<'a>) -> Backups<'a> {
         Backups {
             task,
             schedule: BackupSchedule::new(task.own.number, task.cluster.clock.mono(), rand::random()),
@@ -46,7 +46,7 @@ impl<'a> Backups<'a> {
     }
 
     /// Runs a check if one is due. Returns the index up to which the bucket holds the metadata.
-    pub async fn step(&mut self) -> u64 {
+    pub(super) async fn step(&mut self) -> u64 {
         let Maintenance { cluster, own } = self.task;
         if std::mem::take(&mut cluster.bucket_status().may_lack_backup) {
             *self = Backups::new(self.task);

@@ -24,12 +24,12 @@ pub(super) struct Deletions<'a> {
 }
 
 impl<'a> Deletions<'a> {
-    pub fn new(task: Maintenance<'a>) -> Deletions<'a> {
+    pub(super) fn new(task: Maintenance<'a>) -> Deletions<'a> {
         Deletions { task, topics: DeletedTopics::default(), backoff: BACKOFF, next_survey: MonoTime::ZERO }
     }
 
     /// Empties the topics that are due, given a backup up to the index `backed_up`. Returns the pause until the next step.
-    pub async fn step(&mut self, backed_up: u64) -> Duration {
+    pub(super) async fn step(&mut self, backed_up: u64) -> Duration {
         let cluster = self.task.cluster;
         let (now, delay) = (cluster.clock.mono(), self.task.duration(keys::REMOTE_DELETE_DELAY_MS));
         let pause = delay.clamp(PAUSE_MIN, PAUSE_MAX);

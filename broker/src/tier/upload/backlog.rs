@@ -19,14 +19,14 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub async fn measure(term: Arc<Term>, from: Offset, log: LocalExtent) -> Result<Backlog, Failure> {
+    pub(super) async fn measure(term: Arc<Term>, from: Offset, log: LocalExtent) -> Result<Backlog, Failure> {
         let stable_bytes = term.measure(from, log.last_stable_offset).await?;
         let unstable_bytes = term.measure(from.max(log.last_stable_offset), log.high_watermark).await?;
         let (committed_bytes, at) = (stable_bytes + unstable_bytes, term.manager.clock.mono());
         Ok(Backlog { from, stable_bytes, committed_bytes, log, at })
     }
 
-    pub fn is_outdated(&self, log: LocalExtent, object_bytes: u64, now: MonoTime) -> bool {
+    pub(super) fn is_outdated(&self, log: LocalExtent, object_bytes: u64, now: MonoTime) -> bool {
         let has_moved =
             (log.last_stable_offset, log.high_watermark) != (self.log.last_stable_offset, self.log.high_watermark);
         let is_changed_much = log.size_bytes.abs_diff(self.log.size_bytes) >= object_bytes / 8;

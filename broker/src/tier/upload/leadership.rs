@@ -64,7 +64,7 @@ struct Job<T> {
 }
 
 impl Settings {
-    pub fn of(manager: &ReplicaManager) -> Settings {
+    pub(super) fn of(manager: &ReplicaManager) -> Settings {
         Settings {
             now: manager.clock.mono(),
             wall: manager.clock.wall(),
@@ -77,7 +77,7 @@ impl Settings {
 }
 
 impl Leadership {
-    pub fn new(term: Term) -> Leadership {
+    pub(super) fn new(term: Term) -> Leadership {
         Leadership {
             first_check_at: Some(term.manager.clock.mono().plus(FIRST_CHECK_DELAY)),
             term: Arc::new(term),
@@ -99,13 +99,13 @@ impl Leadership {
     }
 
     /// Why a job failed in its last run.
-    pub fn problem(&self) -> Option<&str> {
+    pub(super) fn problem(&self) -> Option<&str> {
         [&self.step.problem, &self.repair.problem, &self.expiry.problem, &self.sweep.problem]
             .into_iter()
             .find_map(Option::as_deref)
     }
 
-    pub fn collect_jobs(&mut self) {
+    pub(super) fn collect_jobs(&mut self) {
         let (term, (step, commit)) = (&self.term, self.decided);
         let now = || term.manager.clock.mono();
         match self.step.take() {
@@ -191,7 +191,13 @@ impl Leadership {
     }
 
     /// `registration` is from `image`.
-    pub fn start_jobs(&mut self, image: &Image, registration: &PartitionImage, tier: &Tier, settings: &Settings) {
+    pub(super) fn start_jobs(
+        &mut self,
+        image: &Image,
+        registration: &PartitionImage,
+        tier: &Tier,
+        settings: &Settings,
+    ) {
         let term = Arc::clone(&self.term);
         let (partition, topic) = (&term.partition, term.partition.config());
         let head = image.head(partition.topic_id, partition.index);

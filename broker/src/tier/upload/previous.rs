@@ -24,7 +24,7 @@ pub(super) struct Previous {
 impl Previous {
     /// `None` for a sample of the broker's uploads. They read the footer from the bucket, and so notice soon if it was emptied or
     /// rolled back.
-    pub fn footer(self, term: &Term, newest: &ObjectEntry) -> Option<ObjectFooter> {
+    pub(super) fn footer(self, term: &Term, newest: &ObjectEntry) -> Option<ObjectFooter> {
         let is_sample = term.slots.continued_count.fetch_add(1, Ordering::Relaxed).is_multiple_of(SAMPLE_PERIOD);
         let (trailing, _memory) = self.trailing.filter(|_| !is_sample)?;
         footer::decode("", newest, trailing.get(..newest.footer_bytes as usize)?).ok()
@@ -32,7 +32,7 @@ impl Previous {
 }
 
 impl Term {
-    pub fn remember_upload(&self, trailing: &[u8]) {
+    pub(super) fn remember_upload(&self, trailing: &[u8]) {
         let bytes = u32::try_from(trailing.len()).unwrap_or(u32::MAX);
         let memory = Arc::clone(&self.slots.footers).try_acquire_many_owned(bytes).ok();
         *self.previous() = Some(Previous {
@@ -43,11 +43,11 @@ impl Term {
     }
 
     /// Frees the memory of a partition that has skipped an upload.
-    pub fn forget_idle_upload(&self, now: MonoTime, upload_interval: Duration) {
+    pub(super) fn forget_idle_upload(&self, now: MonoTime, upload_interval: Duration) {
         self.previous().take_if(|previous| now.since(previous.at) > upload_interval.saturating_mul(3));
     }
 
-    pub fn previous(&self) -> MutexGuard<'_, Option<Previous>> {
+    pub(super) fn previous(&self) -> MutexGuard<'_, Option<Previous>> {
         self.previous.lock().expect("no code panics while it holds this lock")
     }
 }

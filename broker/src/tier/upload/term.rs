@@ -71,14 +71,14 @@ pub(super) enum Failure {
 
 impl Failure {
     /// For an error from reading a manifest.
-    pub fn of_manifest(error: BucketError) -> Failure {
+    pub(super) fn of_manifest(error: BucketError) -> Failure {
         match error {
             BucketError::Missing { .. } | BucketError::Corrupt { .. } => Failure::FooterLost(error),
             error => Failure::Bucket(error),
         }
     }
 
-    pub fn kind(&self) -> StepError {
+    pub(super) fn kind(&self) -> StepError {
         match self {
             Failure::Ahead => StepError::Ahead,
             Failure::FooterLost(..) => StepError::FooterLost,
@@ -108,7 +108,7 @@ impl Default for Slots {
 
 impl Slots {
     /// More than the whole budget waits for all of it.
-    pub async fn memory(&self, bytes: u64) -> OwnedSemaphorePermit {
+    pub(super) async fn memory(&self, bytes: u64) -> OwnedSemaphorePermit {
         let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).min(MEMORY_KIB);
         Arc::clone(&self.memory).acquire_many_owned(kib).await.expect("slots are never closed")
     }
@@ -116,7 +116,7 @@ impl Slots {
 
 impl Term {
     /// The newest head that this broker knows. It is at least as new as the one that the log's writer has acted on.
-    pub fn head(&self) -> Result<Option<Arc<BucketHead>>, Failure> {
+    pub(super) fn head(&self) -> Result<Option<Arc<BucketHead>>, Failure> {
         let image = self.manager.next_image();
         let registration = registration(&image, &self.partition, self.manager.node_id());
         let is_current = registration.is_some_and(|registration| registration.leader_epoch == self.epoch);
@@ -127,26 +127,26 @@ impl Term {
     }
 
     /// [`Term::head`], if only its log start differs from the head that a step was decided on.
-    pub fn same_head(&self, decided: &BucketHead) -> Result<Arc<BucketHead>, Failure> {
+    pub(super) fn same_head(&self, decided: &BucketHead) -> Result<Arc<BucketHead>, Failure> {
         let is_same = |head: &Arc<BucketHead>| (head.commit, head.end_offset) == (decided.commit, decided.end_offset);
         self.head()?.filter(is_same).ok_or(Failure::Interrupted)
     }
 
     /// A log is truncated only after its leader has stepped down, so whatever was read before a successful call is committed data.
-    pub fn check_serving(&self) -> Result<(), Failure> {
+    pub(super) fn check_serving(&self) -> Result<(), Failure> {
         self.partition.check_leader(self.epoch).map(drop).map_err(|_| Failure::Interrupted)
     }
 
-    pub fn epoch_number(&self) -> u32 {
+    pub(super) fn epoch_number(&self) -> u32 {
         self.epoch.0.unsigned_abs()
     }
 
-    pub fn bucket_url(&self) -> Option<String> {
+    pub(super) fn bucket_url(&self) -> Option<String> {
         self.manager.next_image().bucket_url().map(str::to_owned)
     }
 
     /// This partition's newest object is lost. If the bucket was rolled back, so are those of others.
-    pub fn raise_alarm(&self) {
+    pub(super) fn raise_alarm(&self) {
         let now = self.manager.clock.mono();
         let mut alarmed_at = self.slots.alarmed_at.lock().expect("no code panics while it holds this lock");
         if alarmed_at.is_none_or(|at| now.since(at) >= ALARM_PAUSE) {
@@ -156,13 +156,13 @@ impl Term {
     }
 
     /// The bucket, if this cluster still owns it (S9).
-    pub async fn own_bucket(&self) -> Result<Bucket, Failure> {
+    pub(super) async fn own_bucket(&self) -> Result<Bucket, Failure> {
         let bucket = self.manager.bucket()?;
         if self.manager.confirm_owner().await? == self.owner { Ok(bucket) } else { Err(Failure::Interrupted) }
     }
 
     /// As [`Term::own_bucket`], but any confirmation from the number `first` on will do.
-    pub async fn own_bucket_since(&self, first: u64) -> Result<Bucket, Failure> {
+    pub(super) async fn own_bucket_since(&self, first: u64) -> Result<Bucket, Failure> {
         let bucket = self.manager.bucket()?;
         if self.manager.was_confirmed_since(first).await {
             self.head().map(|_| bucket)
@@ -172,14 +172,14 @@ impl Term {
     }
 
     /// The partition's objects, or those that outrank `after`. Keys of another form are left alone.
-    pub async fn list(&self, bucket: &Bucket, after: Option<ObjectId>) -> Result<Vec<ObjectId>, Failure> {
+    pub(super) async fn list(&self, bucket: &Bucket, after: Option<ObjectId>) -> Result<Vec<ObjectId>, Failure> {
         let folder = self.partition.bucket_folder();
         let listed = bucket.list(&folder.path(), after.map(|id| folder.key(id)).as_deref()).await?;
         Ok(listed.iter().filter_map(|object| folder.parse(&object.key)).collect())
     }
 
     /// Returns when the image shows the outcome.
-    pub async fn propose(&self, change: Kind) -> Result<(), Failure> {
+    pub(super) async fn propose(&self, change: Kind) -> Result<(), Failure> {
         let (partition, before) = (&self.partition, self.head()?);
         let Err(reason) = self.manager.change_head(partition.topic_id, partition.index, self.epoch, change).await
         else {
@@ -192,7 +192,7 @@ impl Term {
         Err(Failure::Other(format!("the coordinators refused the new head: {reason}")))
     }
 
-    pub async fn ask<T: Send + 'static>(
+    pub(super) async fn ask<T: Send + 'static>(
         &self,
         question: impl FnOnce(&mut PartitionWriter) -> T + Send + 'static,
     ) -> Result<T, Failure> {
@@ -200,7 +200,7 @@ impl Term {
     }
 
     /// Runs `work` off the network threads, in one of `slots`.
-    pub async fn blocking<T: Send + 'static>(
+    pub(super) async fn blocking<T: Send + 'static>(
         self: &Arc<Self>,
         slots: &Arc<Semaphore>,
         work: impl FnOnce(&Term) -> Result<T, Failure> + Send + 'static,
@@ -214,7 +214,7 @@ impl Term {
     }
 
     /// The local bytes between two offsets.
-    pub async fn measure(self: &Arc<Self>, from: Offset, to: Offset) -> Result<u64, Failure> {
+    pub(super) async fn measure(self: &Arc<Self>, from: Offset, to: Offset) -> Result<u64, Failure> {
         if from >= to {
             return Ok(0);
         }
@@ -225,14 +225,14 @@ impl Term {
     }
 
     /// Has the scrubber verify the log, unless a trim or an election explains the error.
-    pub fn read_failed(&self, offset: Offset, error: ReadError) -> Failure {
+    pub(super) fn read_failed(&self, offset: Offset, error: ReadError) -> Failure {
         match error {
             ReadError::OutOfRange { .. } => Failure::Interrupted,
             error => self.damaged(offset, &error),
         }
     }
 
-    pub fn damaged(&self, offset: Offset, error: &dyn std::error::Error) -> Failure {
+    pub(super) fn damaged(&self, offset: Offset, error: &dyn std::error::Error) -> Failure {
         if self.check_serving().is_err() || offset < self.partition.view().log_start_offset() {
             return Failure::Interrupted;
         }

@@ -18,7 +18,7 @@ pub(super) struct Jwks {
 
 impl Jwks {
     /// Blocks. The error leaves out the URL, because health shows it to users who may not read the broker's settings.
-    pub fn load(settings: &OAuthSettings, now: Timestamp) -> Result<Jwks, String> {
+    pub(super) fn load(settings: &OAuthSettings, now: Timestamp) -> Result<Jwks, String> {
         let bearer = settings.bearer.as_ref().map(TokenSource::token).transpose();
         let bearer =
             bearer.map_err(|cause| format!("{}: {cause}", keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_TOKEN_LOCATION))?;
@@ -26,13 +26,13 @@ impl Jwks {
         Jwks::parse(thalweg_world::text::decode(&document).ok_or("not JSON: it is not UTF-8")?.into_owned(), now)
     }
 
-    pub fn parse(text: String, loaded_at: Timestamp) -> Result<Jwks, String> {
+    pub(super) fn parse(text: String, loaded_at: Timestamp) -> Result<Jwks, String> {
         Ok(Jwks { keys: KeySet::parse(text.as_bytes())?, text, loaded_at })
     }
 
     /// # Errors
     /// It has no key that can verify a token.
-    pub fn check_usable(&self) -> Result<(), String> {
+    pub(super) fn check_usable(&self) -> Result<(), String> {
         if !self.keys.is_empty() {
             return Ok(());
         }
@@ -40,7 +40,7 @@ impl Jwks {
         Err(Vec::from_iter([NO_KEYS.to_owned()].into_iter().chain(dropped)).join("; "))
     }
 
-    pub fn log_changes(&self, previous: Option<&Jwks>, listener: &str) {
+    pub(super) fn log_changes(&self, previous: Option<&Jwks>, listener: &str) {
         let (names, earlier) = (self.keys.names(), previous.map(|previous| previous.keys.names()).unwrap_or_default());
         let withdrawn = Vec::from_iter(earlier.iter().copied().filter(|name| !names.contains(name)));
         if !withdrawn.is_empty() || names.iter().any(|name| !earlier.contains(name)) {

@@ -58,7 +58,7 @@ impl TokenValidator {
     ///
     /// # Errors
     /// The keys are in a file that cannot be used.
-    pub fn new(
+    pub(crate) fn new(
         settings: OAuthSettings,
         reserved: Option<ReservedNames>,
         listener: &str,
@@ -87,19 +87,19 @@ impl TokenValidator {
         }))
     }
 
-    pub fn has_keys(&self) -> bool {
+    pub(crate) fn has_keys(&self) -> bool {
         self.loaded.borrow().usable().is_some()
     }
 
-    pub fn reads_groups(&self) -> bool {
+    pub(crate) fn reads_groups(&self) -> bool {
         self.settings.groups_claim.is_some()
     }
 
-    pub fn clock_skew(&self) -> Duration {
+    pub(crate) fn clock_skew(&self) -> Duration {
         self.settings.rules.clock_skew
     }
 
-    pub fn report(&self, clock: &Clock) -> TokenKeys {
+    pub(crate) fn report(&self, clock: &Clock) -> TokenKeys {
         let (now, loaded) = (clock.bounds().latest, self.loaded.borrow());
         TokenKeys {
             listener: self.listener.clone(),
@@ -118,7 +118,7 @@ impl TokenValidator {
     }
 
     /// Every port checks its tokens here. `image` has the users with passwords.
-    pub async fn validate(
+    pub(crate) async fn validate(
         &self,
         token: &Secret,
         image: &Image,
@@ -171,7 +171,7 @@ impl TokenValidator {
     }
 
     /// Reloads the keys until it is cancelled. After a failure the previous ones stay in use.
-    pub async fn watch(self: Arc<Self>, log_dirs: Vec<PathBuf>, clock: Clock, metrics: Arc<Metrics>) {
+    pub(crate) async fn watch(self: Arc<Self>, log_dirs: Vec<PathBuf>, clock: Clock, metrics: Arc<Metrics>) {
         let (listener, source) = (self.listener.as_str(), &self.settings.jwks);
         let failures = Lasting::new();
         loop {
@@ -201,7 +201,7 @@ impl TokenValidator {
     }
 
     /// Copies each new JWKS to the disk until it is cancelled. It is a task of its own, so that no login waits for a disk.
-    pub async fn keep_stored(self: Arc<Self>, log_dirs: Vec<PathBuf>) {
+    pub(crate) async fn keep_stored(self: Arc<Self>, log_dirs: Vec<PathBuf>) {
         let Some(stored) = &self.stored else { return stored_keys::discard(&self.listener, &log_dirs).await };
         let (mut loaded, failures) = (self.loaded.subscribe(), Lasting::new());
         loop {

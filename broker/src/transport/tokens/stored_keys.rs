@@ -29,17 +29,17 @@ pub(super) struct StoredKeys {
 }
 
 impl StoredKeys {
-    pub fn new(listener: &str, url: String, age_max: Duration) -> StoredKeys {
+    pub(super) fn new(listener: &str, url: String, age_max: Duration) -> StoredKeys {
         StoredKeys { listener: listener.to_owned(), url, age_max, written: Mutex::default() }
     }
 
     /// Whether a start at `now` would use the copy.
-    pub fn is_usable(&self, now: Timestamp) -> bool {
+    pub(super) fn is_usable(&self, now: Timestamp) -> bool {
         self.written.lock().as_ref().is_some_and(|copy| distance(copy.loaded_at, now) <= self.age_max)
     }
 
     /// The newest copy for the URL, unless it is too old. A copy of another listener counts too, since listeners get renamed.
-    pub async fn read(&self, log_dirs: &[PathBuf], now: Timestamp, is_reported: bool) -> Option<Arc<Jwks>> {
+    pub(super) async fn read(&self, log_dirs: &[PathBuf], now: Timestamp, is_reported: bool) -> Option<Arc<Jwks>> {
         let (log_dirs, url, listener) = (log_dirs.to_vec(), self.url.clone(), self.listener.as_str());
         let newest = move || {
             let files =
@@ -64,7 +64,7 @@ impl StoredKeys {
 
     /// # Errors
     /// No directory has the keys of `jwks` now.
-    pub async fn write(&self, log_dirs: &[PathBuf], jwks: Arc<Jwks>) -> io::Result<()> {
+    pub(super) async fn write(&self, log_dirs: &[PathBuf], jwks: Arc<Jwks>) -> io::Result<()> {
         // Any client can cause a download, so an unchanged JWKS gets a new date only now and then.
         let unchanged = self.written.lock().clone().filter(|copy| copy.text == jwks.text);
         let interval = REDATING_INTERVAL_MAX.min(self.age_max / 10);

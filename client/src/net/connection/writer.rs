@@ -34,7 +34,7 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Runs until the connection closes.
-    pub async fn run(mut self, mut queue: mpsc::Receiver<Outgoing>, sasl: Option<SaslCredentials>) {
+    pub(super) async fn run(mut self, mut queue: mpsc::Receiver<Outgoing>, sasl: Option<SaslCredentials>) {
         let mut login_at = Some(Instant::now());
         while let Some(outgoing) = queue.recv().await {
             while let Some(end) = throttled_until(&self.pending).filter(|end| *end > tokio::time::Instant::now()) {

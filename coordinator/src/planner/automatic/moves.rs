@@ -23,7 +23,7 @@ pub(super) struct Planning<'a> {
 
 impl Planning<'_> {
     /// The uncordoned brokers above the limit, the fullest first.
-    pub fn full_brokers(&self) -> Vec<NodeId> {
+    pub(super) fn full_brokers(&self) -> Vec<NodeId> {
         let is_full = |id: &NodeId| {
             self.state.is_eligible(*id)
                 && self.state.broker(*id).is_some_and(|broker| !broker.cordoned)
@@ -35,7 +35,7 @@ impl Planning<'_> {
     }
 
     /// The broker with the fewest replicas, if it is further below the mean than the threshold allows.
-    pub fn light_broker(&self) -> Option<NodeId> {
+    pub(super) fn light_broker(&self) -> Option<NodeId> {
         let counts: Vec<(u64, NodeId)> = self
             .open
             .iter()
@@ -48,7 +48,7 @@ impl Planning<'_> {
         (is_light && fewest + 2 <= most).then_some(id)
     }
 
-    pub fn repair(&self, dead: &BTreeSet<NodeId>) -> Option<StartAutomaticPlan> {
+    pub(super) fn repair(&self, dead: &BTreeSet<NodeId>) -> Option<StartAutomaticPlan> {
         let ids: Vec<String> = dead.iter().map(ToString::to_string).collect();
         let subject = match &ids[..] {
             [] => return None,
@@ -61,7 +61,7 @@ impl Planning<'_> {
     }
 
     /// Moves the largest replicas that fit elsewhere, until the volume would be at the target.
-    pub fn relieve(&self, full: NodeId) -> Option<StartAutomaticPlan> {
+    pub(super) fn relieve(&self, full: NodeId) -> Option<StartAutomaticPlan> {
         let disk = self.disks.get(&full)?;
         let mut inventory = self.inventory(&BTreeSet::new(), self.target_percent());
         let on_volume = disk.replicas.iter().filter(|replica| replica.is_on_volume);
@@ -76,7 +76,7 @@ impl Planning<'_> {
         start(&inventory, &moves(&inventory, Goals::NONE), cause).map(with_cause_as_reason)
     }
 
-    pub fn even_out(&self, light: NodeId) -> Option<StartAutomaticPlan> {
+    pub(super) fn even_out(&self, light: NodeId) -> Option<StartAutomaticPlan> {
         let inventory = self.inventory(&BTreeSet::new(), self.target_percent());
         // Racks can keep a broker light for good. That alone must not start plans for topics or traffic.
         let mut by_count = inventory.cluster.clone();
@@ -103,7 +103,7 @@ impl Planning<'_> {
     }
 
     /// Balances the daily peaks, if that also helps now. It copies replicas only with `may_copy`.
-    pub fn share_traffic(&self, cause: &str, may_copy: bool) -> Option<StartAutomaticPlan> {
+    pub(super) fn share_traffic(&self, cause: &str, may_copy: bool) -> Option<StartAutomaticPlan> {
         let mut inventory = self.inventory(&BTreeSet::new(), self.target_percent());
         inventory.cluster.leads_only = !may_copy;
         let moves = moves(&inventory, Goals { traffic: true, ..Goals::NONE });
@@ -111,7 +111,7 @@ impl Planning<'_> {
         start(&inventory, &moves, cause.to_owned()).filter(|_| self.traffic.is_evened_by(self.state, self.open, &moved))
     }
 
-    pub fn spread_over_racks(&self) -> Option<StartAutomaticPlan> {
+    pub(super) fn spread_over_racks(&self) -> Option<StartAutomaticPlan> {
         let racks = BTreeSet::from_iter(self.open.iter().map(|id| self.state.broker(*id)?.rack.as_deref()));
         // While brokers get their racks one by one, the first would receive a replica of every partition.
         if racks.len() < 2 || racks.contains(&None) {

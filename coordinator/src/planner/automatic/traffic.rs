@@ -31,7 +31,7 @@ pub(super) struct Overload {
 }
 
 impl Traffic {
-    pub fn observe(&mut self, now: MonoTime, state: &State, present: Option<BTreeMap<Key, Flow>>) {
+    pub(super) fn observe(&mut self, now: MonoTime, state: &State, present: Option<BTreeMap<Key, Flow>>) {
         let is_new_day = self.day_began.plus_ms(DAY_MS) <= now;
         if is_new_day {
             self.day_began = now;
@@ -45,12 +45,12 @@ impl Traffic {
         self.present = present;
     }
 
-    pub fn peak(&self, key: Key) -> Flow {
+    pub(super) fn peak(&self, key: Key) -> Flow {
         self.peaks.get(&key).map_or_else(Flow::default, |days| higher(days[0], days[1]))
     }
 
     /// Notes whether one of the `open` brokers is more than `threshold_percent` above their mean.
-    pub fn judge(&mut self, now: MonoTime, state: &State, open: &BTreeSet<NodeId>, threshold_percent: u64) {
+    pub(super) fn judge(&mut self, now: MonoTime, state: &State, open: &BTreeSet<NodeId>, threshold_percent: u64) {
         let loads = self.loads(state, open, &BTreeMap::new());
         let above = |direction: &str, rate: fn(&Flow) -> u64| {
             let (id, most) =
@@ -66,7 +66,12 @@ impl Traffic {
     }
 
     /// Whether these new replica lists would lower the variance of the present loads by more than noise does.
-    pub fn is_evened_by(&self, state: &State, open: &BTreeSet<NodeId>, moved: &BTreeMap<Key, &[NodeId]>) -> bool {
+    pub(super) fn is_evened_by(
+        &self,
+        state: &State,
+        open: &BTreeSet<NodeId>,
+        moved: &BTreeMap<Key, &[NodeId]>,
+    ) -> bool {
         let variance = |loads: BTreeMap<NodeId, Flow>| {
             let of = |rate: fn(&Flow) -> u64| {
                 let mean = loads.values().map(|load| rate(load) as f64).sum::<f64>() / loads.len() as f64;

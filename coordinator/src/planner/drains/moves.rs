@@ -22,7 +22,7 @@ pub(super) struct Round<'a> {
 
 impl Round<'_> {
     /// Moves the chosen partitions off the draining brokers.
-    pub fn steps(&self, is_chosen: impl Fn(NodeId, &Partition) -> bool) -> Vec<PlanStep> {
+    pub(super) fn steps(&self, is_chosen: impl Fn(NodeId, &Partition) -> bool) -> Vec<PlanStep> {
         let state = self.state;
         let chosen = held(state, |id, partition| self.leader_disk(partition).is_some() && is_chosen(id, partition));
         if chosen.is_empty() {

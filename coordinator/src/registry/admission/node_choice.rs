@@ -11,7 +11,7 @@ use crate::registry::{error, features};
 
 /// # Errors
 /// The broker may not register.
-pub fn check_broker(state: &State, access: BrokerAccess) -> Result<(), KafkaError> {
+pub(crate) fn check_broker(state: &State, access: BrokerAccess) -> Result<(), KafkaError> {
     if access.lacks_node_choice && is_required(state) {
         return Err(error(ErrorCode::InvalidRegistration, format!("this broker {OPEN}. {NODE_CHOICE}")));
     }
@@ -20,7 +20,7 @@ pub fn check_broker(state: &State, access: BrokerAccess) -> Result<(), KafkaErro
 
 /// Why the cluster may not rise to `level`: a broker would be refused at its next start. `has_identity`: the request came with a
 /// node certificate, so the cluster has chosen, and brokers that have not reported need not be awaited.
-pub fn demand(state: &State, reports: &AccessReports, level: u32, has_identity: bool) -> Option<String> {
+pub(crate) fn demand(state: &State, reports: &AccessReports, level: u32, has_identity: bool) -> Option<String> {
     if level < LEVEL_OF_SAFE_DEFAULTS || is_required(state) {
         return None;
     }

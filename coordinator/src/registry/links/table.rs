@@ -24,71 +24,71 @@ pub(crate) struct LinkTable {
 }
 
 impl LinkTable {
-    pub fn links(&self) -> impl Iterator<Item = (LinkId, &LinkRecord)> {
+    pub(crate) fn links(&self) -> impl Iterator<Item = (LinkId, &LinkRecord)> {
         self.links.iter().map(|(id, link)| (*id, link))
     }
 
-    pub fn link(&self, id: LinkId) -> Option<&LinkRecord> {
+    pub(crate) fn link(&self, id: LinkId) -> Option<&LinkRecord> {
         self.links.get(&id)
     }
 
-    pub fn topic(&self, link: LinkId, name: &str) -> Option<&LinkedTopicRecord> {
+    pub(crate) fn topic(&self, link: LinkId, name: &str) -> Option<&LinkedTopicRecord> {
         self.topics.get(&(link, name.to_owned()))
     }
 
-    pub fn topics_of(&self, link: LinkId) -> impl Iterator<Item = &LinkedTopicRecord> {
+    pub(crate) fn topics_of(&self, link: LinkId) -> impl Iterator<Item = &LinkedTopicRecord> {
         self.topics.range((link, String::new())..).take_while(move |((id, _), _)| *id == link).map(|(_, topic)| topic)
     }
 
     /// The link that has this topic, unless it has promoted it.
-    pub fn unpromoted(&self, name: &str, id: TopicId) -> Option<(&LinkRecord, &LinkedTopicRecord)> {
+    pub(crate) fn unpromoted(&self, name: &str, id: TopicId) -> Option<(&LinkRecord, &LinkedTopicRecord)> {
         let mut named = self.links().filter_map(|(link_id, link)| Some((link, self.topic(link_id, name)?)));
         named.find(|(_, topic)| topic.topic_id == id.0[..] && !topic.is_promoted())
     }
 
-    pub fn partition(&self, topic: TopicId, index: i32) -> Option<&LinkedPartitionRecord> {
+    pub(crate) fn partition(&self, topic: TopicId, index: i32) -> Option<&LinkedPartitionRecord> {
         self.partitions.get(&(topic, index))
     }
 
-    pub fn partitions_of(&self, topic: TopicId) -> impl Iterator<Item = &LinkedPartitionRecord> {
+    pub(crate) fn partitions_of(&self, topic: TopicId) -> impl Iterator<Item = &LinkedPartitionRecord> {
         self.partitions.range((topic, i32::MIN)..=(topic, i32::MAX)).map(|(_, partition)| partition)
     }
 
     /// Whether a link has written the group's offsets, and nothing has used the group here.
-    pub fn holds_group(&self, id: &str) -> bool {
+    pub(crate) fn holds_group(&self, id: &str) -> bool {
         self.groups.get(id).is_some_and(|marks| marks.values().all(|is_local| !is_local))
     }
 
-    pub fn links_of_group(&self, id: &str) -> impl Iterator<Item = LinkId> {
+    pub(crate) fn links_of_group(&self, id: &str) -> impl Iterator<Item = LinkId> {
         self.groups.get(id).into_iter().flat_map(BTreeMap::keys).copied()
     }
 
-    pub fn groups_of(&self, link: LinkId) -> impl Iterator<Item = &str> {
+    pub(crate) fn groups_of(&self, link: LinkId) -> impl Iterator<Item = &str> {
         self.groups.iter().filter(move |(_, marks)| marks.contains_key(&link)).map(|(id, _)| id.as_str())
     }
 
     /// The link's record of the same ACL or quota as `like`.
-    pub fn item(&self, link: LinkId, like: &LinkedItemRecord) -> Option<&LinkedItemRecord> {
+    pub(crate) fn item(&self, link: LinkId, like: &LinkedItemRecord) -> Option<&LinkedItemRecord> {
         self.items.get(&(link, like.item_key()))
     }
 
-    pub fn items_of(&self, link: LinkId) -> impl Iterator<Item = &LinkedItemRecord> {
+    pub(crate) fn items_of(&self, link: LinkId) -> impl Iterator<Item = &LinkedItemRecord> {
         self.items.range((link, Vec::new())..).take_while(move |((id, _), _)| *id == link).map(|(_, item)| item)
     }
 
-    pub fn replay_link(&mut self, record: LinkRecord) -> Result<(), ReplayError> {
+    pub(crate) fn replay_link(&mut self, record: LinkRecord) -> Result<(), ReplayError> {
         topic_id(&record.link_id).map(|id| set(&mut self.links, id, record.removed, record))
     }
 
-    pub fn replay_topic(&mut self, record: LinkedTopicRecord) -> Result<(), ReplayError> {
+    pub(crate) fn replay_topic(&mut self, record: LinkedTopicRecord) -> Result<(), ReplayError> {
         topic_id(&record.link_id).map(|id| set(&mut self.topics, (id, record.name.clone()), record.removed, record))
     }
 
-    pub fn replay_partition(&mut self, record: LinkedPartitionRecord) -> Result<(), ReplayError> {
+    pub(crate) fn replay_partition(&mut self, record: LinkedPartitionRecord) -> Result<(), ReplayError> {
         topic_id(&record.topic_id).map(|id| set(&mut self.partitions, (id, record.partition), record.removed, record))
     }
 
-    pub fn replay_group(&mut self, record: LinkedGroupRecord) -> Result<(), ReplayError> {
+    pub(crate) fn replay_group(&mut self, record: LinkedGroupRecord) -> Result<(), ReplayError> {
         let link = topic_id(&record.link_id)?;
         if record.removed {
             shrink(&mut self.groups, &record.group_id, |marks| {
@@ -101,11 +101,11 @@ impl LinkTable {
         Ok(())
     }
 
-    pub fn replay_item(&mut self, record: LinkedItemRecord) -> Result<(), ReplayError> {
+    pub(crate) fn replay_item(&mut self, record: LinkedItemRecord) -> Result<(), ReplayError> {
         topic_id(&record.link_id).map(|id| set(&mut self.items, (id, record.item_key()), record.removed, record))
     }
 
-    pub fn fed_records(&self) -> impl Iterator<Item = Kind> {
+    pub(crate) fn fed_records(&self) -> impl Iterator<Item = Kind> {
         let LinkTable { links, topics, partitions, items, groups: _ } = self;
         (links.values().cloned().map(Kind::Link))
             .chain(topics.values().cloned().map(Kind::LinkedTopic))
@@ -113,7 +113,7 @@ impl LinkTable {
             .chain(items.values().cloned().map(Kind::LinkedItem))
     }
 
-    pub fn group_records(&self) -> impl Iterator<Item = Kind> {
+    pub(crate) fn group_records(&self) -> impl Iterator<Item = Kind> {
         let marks =
             self.groups.iter().flat_map(|(id, marks)| marks.iter().map(move |(link, is_local)| (id, *link, *is_local)));
         marks.map(|(id, link, is_local)| {

@@ -14,20 +14,20 @@ pub(crate) struct Pauses(Map<String, GroupPauseRecord>);
 pub(crate) type Selection = BTreeMap<String, BTreeSet<i32>>;
 
 impl Pauses {
-    pub fn get(&self, id: &str) -> Option<&GroupPause> {
+    pub(crate) fn get(&self, id: &str) -> Option<&GroupPause> {
         self.0.get(id)?.pause.as_ref()
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &GroupPause)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &GroupPause)> {
         self.0.iter().filter_map(|(id, record)| Some((id.as_str(), record.pause.as_ref()?)))
     }
 
-    pub fn covers(&self, id: &str, topic: &str, index: i32) -> bool {
+    pub(crate) fn covers(&self, id: &str, topic: &str, index: i32) -> bool {
         self.get(id).is_some_and(|pause| covers(&pause.topics, topic, index))
     }
 
     /// Differs after each change of the pause. `None` unless the group is paused.
-    pub fn version(&self, id: &str) -> Option<u64> {
+    pub(crate) fn version(&self, id: &str) -> Option<u64> {
         self.0.get(id).filter(|record| record.pause.is_some()).map(|record| record.version)
     }
 

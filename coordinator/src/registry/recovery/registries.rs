@@ -36,14 +36,14 @@ macro_rules! registries {
         }
 
         impl Registry {
-            pub const ALL: &[Registry] = &[$(Registry::$registry,)*];
+            pub(crate) const ALL: &[Registry] = &[$(Registry::$registry,)*];
 
             /// As in the prompt and in the table of docs/reference/recovery.md.
-            pub fn name(self) -> &'static str {
+            pub(crate) fn name(self) -> &'static str {
                 match self { $(Registry::$registry => $name,)* }
             }
 
-            pub fn origin(self) -> Origin {
+            pub(crate) fn origin(self) -> Origin {
                 match self { $(Registry::$registry => $origin,)* }
             }
 
@@ -111,7 +111,7 @@ registries! {
 }
 
 impl Registry {
-    pub fn of(kind: &Kind) -> Registry {
+    pub(crate) fn of(kind: &Kind) -> Registry {
         match kind {
             Kind::Offset(_) | Kind::OffsetRemoved(_) => Registry::Offsets,
             Kind::Group(_) | Kind::GroupRemoved(_) | Kind::ConsumerGroup(_) | Kind::ShareGroup(_) => Registry::Groups,
@@ -155,7 +155,7 @@ impl Registry {
     }
 
     /// Whether a catalog that was written at this level holds the whole registry.
-    pub fn is_in_catalog(self, catalog_level: u32) -> bool {
+    pub(crate) fn is_in_catalog(self, catalog_level: u32) -> bool {
         matches!(self.origin(), Origin::Catalog { level } if level <= catalog_level)
     }
 }

@@ -96,20 +96,20 @@ impl SchemaTable {
     }
 
     /// Whether an entry with the same key is stored.
-    pub fn contains(&self, kind: &Kind) -> bool {
+    pub(crate) fn contains(&self, kind: &Kind) -> bool {
         self.stored_length(kind).is_some()
     }
 
-    pub fn entry_count(&self) -> usize {
+    pub(crate) fn entry_count(&self) -> usize {
         self.entry_count
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Schemas come before the versions that name them. Without the digests of deleted schemas.
-    pub fn entries(&self) -> impl Iterator<Item = SchemaEntry> + Send {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = SchemaEntry> + Send {
         let schemas = self.schemas.values().map(|encoded| decode(encoded));
         let versions =
             self.versions.iter().flat_map(|(subject, all)| all.iter().map(move |version| version.to_entry(subject)));

@@ -29,34 +29,34 @@ pub(crate) struct ShareGroup {
 }
 
 impl ShareTable {
-    pub fn group(&self, id: &str) -> Option<&ShareGroup> {
+    pub(crate) fn group(&self, id: &str) -> Option<&ShareGroup> {
         self.groups.get(id)
     }
 
-    pub fn groups(&self) -> impl Iterator<Item = (&String, &ShareGroup)> {
+    pub(crate) fn groups(&self) -> impl Iterator<Item = (&String, &ShareGroup)> {
         self.groups.iter()
     }
 
-    pub fn groups_from(&self, from: Bound<String>) -> impl Iterator<Item = (&str, &ShareGroup)> {
+    pub(crate) fn groups_from(&self, from: Bound<String>) -> impl Iterator<Item = (&str, &ShareGroup)> {
         self.groups.range::<String, _>((from, Bound::Unbounded)).map(|(id, group)| (id.as_str(), group))
     }
 
-    pub fn groups_with_members(&self) -> impl Iterator<Item = (&String, &ShareGroup)> {
+    pub(crate) fn groups_with_members(&self) -> impl Iterator<Item = (&String, &ShareGroup)> {
         self.ids_with_members.iter().filter_map(|id| Some((id, self.group(id)?)))
     }
 
     /// The partitions of one topic, in order of group id.
-    pub fn partitions_in(&self, topic: TopicId) -> impl Iterator<Item = &SharePartitionRecord> {
+    pub(crate) fn partitions_in(&self, topic: TopicId) -> impl Iterator<Item = &SharePartitionRecord> {
         let ids = self.ids_by_topic.range((topic, String::new())..).take_while(move |(other, _)| *other == topic);
         ids.filter_map(|(_, id)| self.group(id)).flat_map(move |group| group.partitions_of(topic))
     }
 
-    pub fn partition(&self, key: &ShareKey) -> Option<&SharePartitionRecord> {
+    pub(crate) fn partition(&self, key: &ShareKey) -> Option<&SharePartitionRecord> {
         self.group(&key.group_id)?.partitions.get(&(topic_id(&key.topic_id).ok()?, key.partition))
     }
 
     /// A group is removed after its members and partitions.
-    pub fn replay_group(&mut self, record: &ShareGroupRecord) {
+    pub(crate) fn replay_group(&mut self, record: &ShareGroupRecord) {
         if record.removed {
             self.groups.remove_mut(&record.group_id);
         } else {
@@ -67,7 +67,7 @@ impl ShareTable {
         }
     }
 
-    pub fn replay_member(&mut self, record: &ShareMemberRecord) {
+    pub(crate) fn replay_member(&mut self, record: &ShareMemberRecord) {
         let is_empty = upsert(&mut self.groups, &record.group_id, |group| {
             if record.removed {
                 group.members.remove(&record.member_id);
@@ -83,7 +83,7 @@ impl ShareTable {
         }
     }
 
-    pub fn replay_partition(&mut self, record: &SharePartitionRecord) -> Result<(), ReplayError> {
+    pub(crate) fn replay_partition(&mut self, record: &SharePartitionRecord) -> Result<(), ReplayError> {
         let key = record.key.as_ref().ok_or(ReplayError::UnknownKind)?;
         let topic = topic_id(&key.topic_id)?;
         upsert(&mut self.groups, &key.group_id, |group| {
@@ -99,7 +99,7 @@ impl ShareTable {
         Ok(())
     }
 
-    pub fn records(&self) -> impl Iterator<Item = Kind> {
+    pub(crate) fn records(&self) -> impl Iterator<Item = Kind> {
         self.groups.iter().flat_map(|(id, group)| {
             std::iter::once(Kind::ShareGroup(group.record(id)))
                 .chain(group.members.values().cloned().map(Kind::ShareMember))
@@ -109,20 +109,20 @@ impl ShareTable {
 }
 
 impl ShareGroup {
-    pub fn record(&self, id: &str) -> ShareGroupRecord {
+    pub(crate) fn record(&self, id: &str) -> ShareGroupRecord {
         let ShareGroup { epoch, empty_since_ms, is_overdue, .. } = *self;
         ShareGroupRecord { group_id: id.to_owned(), epoch, removed: false, empty_since_ms, is_overdue }
     }
 
-    pub fn topics(&self) -> impl Iterator<Item = TopicId> {
+    pub(crate) fn topics(&self) -> impl Iterator<Item = TopicId> {
         BTreeSet::from_iter(self.partitions.keys().map(|(topic, _)| *topic)).into_iter()
     }
 
-    pub fn partitions_of(&self, topic: TopicId) -> impl Iterator<Item = &SharePartitionRecord> {
+    pub(crate) fn partitions_of(&self, topic: TopicId) -> impl Iterator<Item = &SharePartitionRecord> {
         self.partitions.range((topic, 0)..=(topic, i32::MAX)).map(|(_, record)| record)
     }
 
-    pub fn state_name(&self) -> &'static str {
+    pub(crate) fn state_name(&self) -> &'static str {
         if self.members.is_empty() { "Empty" } else { "Stable" }
     }
 }

@@ -52,7 +52,7 @@ impl State {
 }
 
 impl OffsetTable {
-    pub fn insert(&mut self, offset: &OffsetRecord) {
+    pub(super) fn insert(&mut self, offset: &OffsetRecord) {
         let committed = CommittedOffset {
             topic_id: offset.topic_id.clone(),
             offset: offset.offset,
@@ -71,7 +71,7 @@ impl OffsetTable {
         });
     }
 
-    pub fn remove(&mut self, group: &str, topic: &str, partition: i32) {
+    pub(super) fn remove(&mut self, group: &str, topic: &str, partition: i32) {
         shrink(&mut self.by_group, group, |topics| {
             if topics.get_mut(topic).is_some_and(|all| all.remove(&partition).is_some() && all.is_empty()) {
                 topics.remove(topic);
@@ -81,7 +81,7 @@ impl OffsetTable {
         });
     }
 
-    pub fn records(&self) -> impl Iterator<Item = Kind> {
+    pub(super) fn records(&self) -> impl Iterator<Item = Kind> {
         self.by_group.iter().flat_map(|(group, topics)| {
             topics.iter().flat_map(move |(topic, partitions)| {
                 partitions.iter().map(move |(partition, committed)| {

@@ -86,7 +86,7 @@ impl State {
 }
 
 impl PartitionTable {
-    pub fn insert(&mut self, topic: TopicId, index: i32, partition: Partition) {
+    pub(super) fn insert(&mut self, topic: TopicId, index: i32, partition: Partition) {
         upsert(&mut self.by_topic, &topic, |partitions| {
             if let Some(old) = partitions.get(&index) {
                 self.index.update(topic, index, old, false);
@@ -96,11 +96,11 @@ impl PartitionTable {
         });
     }
 
-    pub fn accept_loss(&mut self, topic: TopicId, loss: &AcceptedLossRecord) {
+    pub(super) fn accept_loss(&mut self, topic: TopicId, loss: &AcceptedLossRecord) {
         upsert(&mut self.accepted_losses, &topic, |losses| losses.insert_mut(loss.partition, loss.clone()));
     }
 
-    pub fn set_growing(&mut self, topic: TopicId, grows: bool) {
+    pub(super) fn set_growing(&mut self, topic: TopicId, grows: bool) {
         if self.index.growing_topics.contains(&topic) == grows {
             return;
         }
@@ -114,7 +114,7 @@ impl PartitionTable {
         }
     }
 
-    pub fn remove_topic(&mut self, topic: TopicId) {
+    pub(super) fn remove_topic(&mut self, topic: TopicId) {
         self.set_growing(topic, false);
         for (index, partition) in self.by_topic.get(&topic).into_iter().flatten() {
             self.index.update(topic, *index, partition, false);
@@ -123,7 +123,7 @@ impl PartitionTable {
         self.accepted_losses.remove_mut(&topic);
     }
 
-    pub fn records(&self) -> impl Iterator<Item = Kind> {
+    pub(super) fn records(&self) -> impl Iterator<Item = Kind> {
         let partitions = self.iter().map(|(topic, index, one)| {
             let successor = one.successor.map(|id| id.0);
             Kind::Partition(PartitionRecord { successor, ..one.to_record(&topic.0, index) })

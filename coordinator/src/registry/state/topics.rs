@@ -72,7 +72,7 @@ impl State {
 }
 
 impl TopicTable {
-    pub fn insert(&mut self, name: &str, topic: Topic) {
+    pub(super) fn insert(&mut self, name: &str, topic: Topic) {
         self.remove(name, topic.id);
         if topic.flushed_index > 0 {
             self.flushed.insert_mut((topic.flushed_index, topic.id));
@@ -84,7 +84,7 @@ impl TopicTable {
         self.by_name.insert_mut(name.to_owned(), topic);
     }
 
-    pub fn remove(&mut self, name: &str, id: TopicId) {
+    pub(super) fn remove(&mut self, name: &str, id: TopicId) {
         if let Some(topic) = self.by_name.get(name) {
             self.flushed.remove_mut(&(topic.flushed_index, topic.id));
             self.dotted.remove_mut(&(name.replace('.', "_"), name.to_owned()));
@@ -93,7 +93,7 @@ impl TopicTable {
         self.names.remove_mut(&id);
     }
 
-    pub fn records(&self) -> impl Iterator<Item = Kind> {
+    pub(super) fn records(&self) -> impl Iterator<Item = Kind> {
         self.by_name.iter().map(|(name, topic)| Kind::Topic(topic.to_record(name)))
     }
 }

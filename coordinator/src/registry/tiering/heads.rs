@@ -15,7 +15,7 @@ use crate::registry::state::{State, topic_id};
 use crate::registry::{error, ok};
 
 /// Decides each change by itself, in order, so a later change of one partition sees the earlier one.
-pub fn commit(state: &State, request: &HeadChanges) -> (Outcome, Vec<Record>) {
+pub(crate) fn commit(state: &State, request: &HeadChanges) -> (Outcome, Vec<Record>) {
     let sender = NodeId(request.broker_id);
     if state.broker(sender).is_none_or(|broker| broker.epoch != request.broker_epoch) {
         let message = format!("broker {sender} is not registered at epoch {}; register again", request.broker_epoch);

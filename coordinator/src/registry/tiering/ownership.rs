@@ -13,7 +13,7 @@ use crate::registry::outcome::Outcome;
 use crate::registry::state::State;
 
 /// Stores the number of the owner object that a broker has written.
-pub fn claim(state: &State, claim: &BucketClaim) -> (Outcome, Vec<Record>) {
+pub(crate) fn claim(state: &State, claim: &BucketClaim) -> (Outcome, Vec<Record>) {
     let stored = state.tiering.bucket;
     let cause = if stored.is_read_only {
         "the cluster only reads its bucket".to_owned()
@@ -30,7 +30,7 @@ pub fn claim(state: &State, claim: &BucketClaim) -> (Outcome, Vec<Record>) {
 }
 
 /// What follows for the owner from these configuration records. A changed URL names the same objects, so the owner stays.
-pub fn consequences(state: &State, configs: &[Record]) -> Vec<Record> {
+pub(crate) fn consequences(state: &State, configs: &[Record]) -> Vec<Record> {
     let changed = Changed::by(state, configs);
     if !is_available(state) || !changed.concerns(BUCKET_URL_KEY) {
         return Vec::new();

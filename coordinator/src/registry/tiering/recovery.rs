@@ -11,7 +11,7 @@ use crate::registry::state::State;
 
 /// The records that recovered registries need if they have a bucket: a new claim, and an unverified head for each tiered partition
 /// that has none and for which `may_have_objects` holds. The caller checks the level.
-pub fn distrust(state: &State, may_have_objects: impl Fn(TopicId, i32) -> bool) -> Vec<Record> {
+pub(crate) fn distrust(state: &State, may_have_objects: impl Fn(TopicId, i32) -> bool) -> Vec<Record> {
     // A read-only cluster verifies no head, so its leaders would wait for ever.
     if state.recovery().is_none() || settings::url(state).is_none() || state.tiering.bucket.is_read_only {
         return Vec::new();
@@ -34,7 +34,7 @@ pub fn distrust(state: &State, may_have_objects: impl Fn(TopicId, i32) -> bool) 
 }
 
 /// What the operator must know before a recovery from these registries, if they name a bucket.
-pub fn takeover_warning(source: &State) -> Option<String> {
+pub(crate) fn takeover_warning(source: &State) -> Option<String> {
     let url = settings::url(source).filter(|_| !source.tiering.bucket.is_read_only)?;
     Some(format!(
         "This cluster takes over the bucket {url}. If the original cluster still runs, it is fenced: it stops uploading, and \

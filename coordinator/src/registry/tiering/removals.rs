@@ -15,7 +15,7 @@ use crate::registry::outcome::Outcome;
 use crate::registry::state::{State, id_bytes, topic_id};
 
 /// Extends the records of a DeleteTopics command at `index`. A tiered topic without heads counts too: an upload may be under way.
-pub fn remember(state: &State, index: u64, mut records: Vec<Record>) -> Vec<Record> {
+pub(crate) fn remember(state: &State, index: u64, mut records: Vec<Record>) -> Vec<Record> {
     // The objects of a read-only cluster belong to another one.
     if !is_available(state) || settings::url(state).is_none() || state.tiering.bucket.is_read_only {
         return records;
@@ -34,13 +34,13 @@ pub fn remember(state: &State, index: u64, mut records: Vec<Record>) -> Vec<Reco
 }
 
 /// Unknown ids are skipped, so a repeat succeeds.
-pub fn forget(state: &State, emptied: &EmptiedTopics) -> (Outcome, Vec<Record>) {
+pub(crate) fn forget(state: &State, emptied: &EmptiedTopics) -> (Outcome, Vec<Record>) {
     let ids: BTreeSet<TopicId> = emptied.topic_ids.iter().filter_map(|id| topic_id(id).ok()).collect_tree();
     (Outcome::Done, ids.into_iter().filter_map(|id| cancel(state, id)).collect())
 }
 
 /// The record after which no broker deletes the topic's objects; `None` if none would.
-pub fn cancel(state: &State, id: TopicId) -> Option<Record> {
+pub(crate) fn cancel(state: &State, id: TopicId) -> Option<Record> {
     state.tiering.deleted_topic(id)?;
     let removal = BucketTopicRecord { topic_id: id_bytes(id), removed: true, ..BucketTopicRecord::default() };
     Some(record(Kind::BucketTopic(removal)))

@@ -25,7 +25,7 @@ pub(super) struct TopicSettings<'a> {
 }
 
 impl<'a> TopicSettings<'a> {
-    pub fn of(state: &'a State, topic: &str) -> TopicSettings<'a> {
+    pub(super) fn of(state: &'a State, topic: &str) -> TopicSettings<'a> {
         TopicSettings { own: configs::of_topic(state, topic), common: state.config(Resource::Broker, "") }
     }
 
@@ -33,21 +33,21 @@ impl<'a> TopicSettings<'a> {
         TopicSettings { own: Some(own), common: state.config(Resource::Broker, "") }
     }
 
-    pub fn is_enabled(self) -> bool {
+    pub(super) fn is_enabled(self) -> bool {
         is_true(self.value(ENABLE))
     }
 
     /// Whether tiering is off, and the topic asks for its objects to be deleted.
-    pub fn deletes_objects(self) -> bool {
+    pub(super) fn deletes_objects(self) -> bool {
         !self.is_enabled() && is_true(self.own(DELETE_ON_DISABLE))
     }
 
-    pub fn is_compacted(self) -> bool {
+    pub(super) fn is_compacted(self) -> bool {
         self.value(POLICY).is_some_and(compacts)
     }
 
     /// `None` if the topic leaves its policy to the brokers.
-    pub fn own_compaction(self) -> Option<bool> {
+    pub(super) fn own_compaction(self) -> Option<bool> {
         self.own(POLICY).map(compacts)
     }
 
@@ -67,7 +67,7 @@ pub(super) fn url(state: &State) -> Option<&str> {
 /// Checks a change of a topic's overrides, each of which is valid by itself. `topic` is `None` for a new topic.
 ///
 /// A rule applies only if the change concerns it, so that a default that changed since does not block other keys.
-pub fn check_topic(state: &State, topic: Option<TopicId>, before: &Values, after: &Values) -> Checked {
+pub(crate) fn check_topic(state: &State, topic: Option<TopicId>, before: &Values, after: &Values) -> Checked {
     let (old, new) = (TopicSettings::with(state, before), TopicSettings::with(state, after));
     let is_changed = |key: &str| before.get(key) != after.get(key);
     // The keys take effect when the cluster gets a bucket. Until then brokers keep all records, and warn.
@@ -100,7 +100,7 @@ pub fn check_topic(state: &State, topic: Option<TopicId>, before: &Values, after
 }
 
 /// Checks a change of the properties of one broker, or of all brokers if `name` is empty.
-pub fn check_brokers(state: &State, name: &str, before: &Values, after: &Values) -> Checked {
+pub(crate) fn check_brokers(state: &State, name: &str, before: &Values, after: &Values) -> Checked {
     for (property, value) in after.iter().filter(|(key, value)| is_property(key) && before.get(*key) != Some(value)) {
         if !name.is_empty() {
             return Err(invalid(format!("{property} is set for the whole cluster, not for one broker")));
@@ -128,7 +128,7 @@ pub fn check_brokers(state: &State, name: &str, before: &Values, after: &Values)
 }
 
 /// For the leader, before Raft: coordinators of earlier levels store any property, so applying an entry must not refuse these.
-pub fn check_level(state: &State, configs: &[Record]) -> Checked {
+pub(crate) fn check_level(state: &State, configs: &[Record]) -> Checked {
     for record in configs.iter().filter(|_| !is_available(state)) {
         if let Some(Kind::Config(config)) = &record.kind
             && config.resource() == Resource::Broker

@@ -18,34 +18,34 @@ pub(crate) struct TierTable {
 }
 
 impl TierTable {
-    pub fn head(&self, topic: TopicId, index: i32) -> Option<&BucketHead> {
+    pub(crate) fn head(&self, topic: TopicId, index: i32) -> Option<&BucketHead> {
         self.heads.get(&topic)?.get(&index)
     }
 
-    pub fn heads_of(&self, topic: TopicId) -> impl Iterator<Item = &BucketHead> {
+    pub(crate) fn heads_of(&self, topic: TopicId) -> impl Iterator<Item = &BucketHead> {
         self.heads.get(&topic).into_iter().flat_map(Map::values)
     }
 
-    pub fn has_heads(&self, topic: TopicId) -> bool {
+    pub(crate) fn has_heads(&self, topic: TopicId) -> bool {
         self.heads.contains_key(&topic)
     }
 
-    pub fn deleted_topic(&self, topic: TopicId) -> Option<&BucketTopicRecord> {
+    pub(crate) fn deleted_topic(&self, topic: TopicId) -> Option<&BucketTopicRecord> {
         self.deleted.get(&topic)
     }
 
-    pub fn deleted_topics(&self) -> impl Iterator<Item = &BucketTopicRecord> {
+    pub(crate) fn deleted_topics(&self) -> impl Iterator<Item = &BucketTopicRecord> {
         self.deleted.values()
     }
 
-    pub fn replay_head(&mut self, head: BucketHead) -> Result<(), ReplayError> {
+    pub(crate) fn replay_head(&mut self, head: BucketHead) -> Result<(), ReplayError> {
         upsert(&mut self.heads, &topic_id(&head.topic_id)?, |heads| {
             heads.insert_mut(head.partition, BucketHead { topic_id: Bytes::new(), ..head });
         });
         Ok(())
     }
 
-    pub fn replay_deleted_topic(&mut self, record: BucketTopicRecord) -> Result<(), ReplayError> {
+    pub(crate) fn replay_deleted_topic(&mut self, record: BucketTopicRecord) -> Result<(), ReplayError> {
         let id = topic_id(&record.topic_id)?;
         if record.removed {
             self.deleted.remove_mut(&id);
@@ -55,12 +55,12 @@ impl TierTable {
         Ok(())
     }
 
-    pub fn remove_heads(&mut self, topic: TopicId) {
+    pub(crate) fn remove_heads(&mut self, topic: TopicId) {
         self.heads.remove_mut(&topic);
     }
 
     /// Brokers ignore the head of an unknown topic, so these must follow the topics' records.
-    pub fn records(&self) -> impl Iterator<Item = Kind> {
+    pub(crate) fn records(&self) -> impl Iterator<Item = Kind> {
         let bucket = (self.bucket != BucketRecord::default()).then_some(Kind::Bucket(self.bucket));
         let heads = self.heads.iter().flat_map(|(id, heads)| heads.values().map(|head| head_record(*id, head.clone())));
         let deleted = self.deleted.values().cloned().map(Kind::BucketTopic);

@@ -19,7 +19,7 @@ pub(super) struct Candidates {
 }
 
 impl Candidates {
-    pub fn of(state: &State) -> Candidates {
+    pub(super) fn of(state: &State) -> Candidates {
         let usable = state.brokers().filter(|(_, broker)| !marks::is_closed(broker));
         let expired = resources::expired_certificate_refusal(state, state.brokers().map(|(id, _)| id));
         let usable = usable.filter(|(id, _)| !resources::has_expired_certificate(state, *id));
@@ -28,11 +28,11 @@ impl Candidates {
         Candidates { live, away, expired }
     }
 
-    pub fn count(&self) -> i32 {
+    pub(super) fn count(&self) -> i32 {
         i32::try_from(self.live.len() + self.away.len()).unwrap_or(i32::MAX)
     }
 
-    pub fn check_factor(&self, factor: i32) -> Result<(), KafkaError> {
+    pub(super) fn check_factor(&self, factor: i32) -> Result<(), KafkaError> {
         let refuse = |message: String| Err(error(ErrorCode::InvalidReplicationFactor, message));
         let (live, all) = (self.live.len(), self.live.len() + self.away.len());
         if factor < 1 {
@@ -55,7 +55,7 @@ impl Candidates {
 
     /// `factor` has been checked. A live broker comes first in each list, and leads.
     /// `is_first`: the first new topic of its command.
-    pub fn place(
+    pub(super) fn place(
         &self,
         state: &State,
         is_first: bool,

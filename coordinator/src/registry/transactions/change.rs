@@ -23,16 +23,16 @@ pub(super) struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    pub fn new(state: &'a State, time: Timestamp, id: TransactionalIdRecord) -> Change<'a> {
+    pub(super) fn new(state: &'a State, time: Timestamp, id: TransactionalIdRecord) -> Change<'a> {
         Change { state, time, id, records: Vec::new() }
     }
 
-    pub fn push(&mut self, kind: Kind) {
+    pub(super) fn push(&mut self, kind: Kind) {
         self.records.push(Record { kind: Some(kind) });
     }
 
     /// The open transaction. Starts one if there is none.
-    pub fn open(&mut self) -> Result<&mut LatestTransaction, KafkaError> {
+    pub(super) fn open(&mut self) -> Result<&mut LatestTransaction, KafkaError> {
         match self.id.phase() {
             Phase::Ongoing => return Ok(self.id.latest.get_or_insert_default()),
             Phase::PrepareCommit | Phase::PrepareAbort => return Err(concurrent()),
@@ -57,12 +57,12 @@ impl<'a> Change<'a> {
     }
 
     /// Decides the open transaction, and commits its offsets in the same step (REPLICATION T5).
-    pub fn commit(&mut self) {
+    pub(super) fn commit(&mut self) {
         self.id.set_phase(Phase::PrepareCommit);
         self.unstage(!mutant!("txn-commit-offsets"));
     }
 
-    pub fn abort(&mut self) {
+    pub(super) fn abort(&mut self) {
         self.id.set_phase(Phase::PrepareAbort);
         let latest = self.id.latest.get_or_insert_default();
         (latest.aborted_number, latest.aborted_epoch) = (latest.number, latest.marker_epoch);
@@ -70,7 +70,7 @@ impl<'a> Change<'a> {
     }
 
     /// Aborts without the producer's request. The bump keeps it from committing the rest as a transaction of its own.
-    pub fn time_out(&mut self) {
+    pub(super) fn time_out(&mut self) {
         self.abort();
         if !mutant!("txn-timeout-bump") {
             self.bump_epoch();
@@ -79,7 +79,7 @@ impl<'a> Change<'a> {
     }
 
     /// Fences the current epoch (REPLICATION T2). The markers of a transaction that was just decided carry the bump.
-    pub fn bump_epoch(&mut self) {
+    pub(super) fn bump_epoch(&mut self) {
         self.remember_producer();
         self.id.producer_epoch += 1;
         if super::is_ending(&self.id) {
@@ -92,18 +92,18 @@ impl<'a> Change<'a> {
     }
 
     /// Lets a retry with the current id and epoch find their successors.
-    pub fn remember_producer(&mut self) {
+    pub(super) fn remember_producer(&mut self) {
         let TransactionalIdRecord { producer_id, producer_epoch, .. } = self.id;
         self.id.previous = Some(PreviousProducer { producer_id, producer_epoch, timed_out: false });
     }
 
     /// At most once in a change.
-    pub fn take_new_producer_id(&mut self) {
+    pub(super) fn take_new_producer_id(&mut self) {
         (self.id.producer_id, self.id.producer_epoch) = (self.state.next_producer_id(), 0);
         self.push(Kind::ProducerIds(ProducerIdsRecord { next_producer_id: self.id.producer_id + 1 }));
     }
 
-    pub fn complete(&mut self) {
+    pub(super) fn complete(&mut self) {
         let is_commit = self.id.phase() == Phase::PrepareCommit;
         self.id.set_phase(if is_commit { Phase::CompleteCommit } else { Phase::CompleteAbort });
         let producer_id = self.id.latest.unwrap_or_default().producer_id;
@@ -112,7 +112,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    pub fn finish(mut self, outcome: Outcome) -> Decision {
+    pub(super) fn finish(mut self, outcome: Outcome) -> Decision {
         if self.state.transactions().by_id(&self.id.transactional_id) != Some(&self.id) {
             self.id.updated_at_ms = self.time.0;
             self.records.push(Record { kind: Some(Kind::TransactionalId(self.id)) });
@@ -120,7 +120,7 @@ impl<'a> Change<'a> {
         (outcome, self.records)
     }
 
-    pub fn finish_with_producer(self) -> Decision {
+    pub(super) fn finish_with_producer(self) -> Decision {
         let TransactionalIdRecord { producer_id, producer_epoch, .. } = self.id;
         self.finish(Outcome::Producer(ProducerResponse { error: Some(ok()), producer_id, producer_epoch }))
     }

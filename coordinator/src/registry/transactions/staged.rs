@@ -27,7 +27,7 @@ pub(crate) struct Staged {
 
 impl StagedOffsets {
     /// The offsets staged for one partition of a group, by producer id.
-    pub fn at<'a>(
+    pub(crate) fn at<'a>(
         &'a self,
         group_id: &str,
         topic: &str,
@@ -39,26 +39,26 @@ impl StagedOffsets {
         producers.map(|(producer_id, staged)| (*producer_id, &**staged))
     }
 
-    pub fn of_producer(&self, producer_id: i64) -> impl Iterator<Item = &Staged> {
+    pub(crate) fn of_producer(&self, producer_id: i64) -> impl Iterator<Item = &Staged> {
         let from = self.by_producer.range((producer_id, (String::new(), String::new(), i32::MIN))..);
         let keys = from.take_while(move |(owner, _)| *owner == producer_id);
         keys.filter_map(|(owner, key)| self.offsets.get(key)?.get(owner).map(Box::as_ref))
     }
 
-    pub fn has_group(&self, group_id: &str) -> bool {
+    pub(crate) fn has_group(&self, group_id: &str) -> bool {
         self.group_removals(group_id).next().is_some()
     }
 
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.by_producer.size()
     }
 
-    pub fn text_bytes(&self) -> usize {
+    pub(crate) fn text_bytes(&self) -> usize {
         self.text_bytes
     }
 
     /// Removes what is staged for one partition of a group, up to `order_max` inclusive.
-    pub fn removals(
+    pub(crate) fn removals(
         &self,
         group_id: &str,
         topic: &str,
@@ -69,13 +69,13 @@ impl StagedOffsets {
         older.map(|(producer_id, staged)| staged.removal(producer_id))
     }
 
-    pub fn group_removals(&self, group_id: &str) -> impl Iterator<Item = Record> {
+    pub(crate) fn group_removals(&self, group_id: &str) -> impl Iterator<Item = Record> {
         let from = self.offsets.range((group_id.to_owned(), String::new(), i32::MIN)..);
         let producers = from.take_while(move |(key, _)| key.0 == group_id).flat_map(|(_, producers)| producers);
         producers.map(|(producer_id, staged)| staged.removal(*producer_id))
     }
 
-    pub fn replay(&mut self, record: &StagedOffsetRecord) -> Result<(), ReplayError> {
+    pub(crate) fn replay(&mut self, record: &StagedOffsetRecord) -> Result<(), ReplayError> {
         let offset = record.offset.as_ref().ok_or(ReplayError::UnknownKind)?;
         let key = (offset.group_id.clone(), offset.topic.clone(), offset.partition);
         shrink(&mut self.offsets, &key, |producers| {
@@ -93,13 +93,13 @@ impl StagedOffsets {
         Ok(())
     }
 
-    pub fn records(&self) -> impl Iterator<Item = Kind> {
+    pub(crate) fn records(&self) -> impl Iterator<Item = Kind> {
         self.offsets.values().flatten().map(|(producer_id, staged)| Staged::clone(staged).into_record(*producer_id))
     }
 }
 
 impl Staged {
-    pub fn into_record(self, producer_id: i64) -> Kind {
+    pub(crate) fn into_record(self, producer_id: i64) -> Kind {
         Kind::StagedOffset(StagedOffsetRecord {
             producer_id,
             offset: Some(self.offset),
@@ -108,7 +108,7 @@ impl Staged {
         })
     }
 
-    pub fn removal(&self, producer_id: i64) -> Record {
+    pub(crate) fn removal(&self, producer_id: i64) -> Record {
         let offset = OffsetRecord {
             group_id: self.offset.group_id.clone(),
             topic: self.offset.topic.clone(),

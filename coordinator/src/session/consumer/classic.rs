@@ -31,7 +31,7 @@ impl Group {
     /// Takes over a classic group's members with all partitions that they may be consuming.
     ///
     /// `None` if a subscription or an assignment is not a plain consumer's.
-    pub fn adopt(&mut self, cx: &Cx<'_>, members: Vec<GroupMember>) -> Option<()> {
+    pub(super) fn adopt(&mut self, cx: &Cx<'_>, members: Vec<GroupMember>) -> Option<()> {
         let mut adopted = Vec::new();
         for mut record in members {
             let mut owned = resolve(cx.state, convertible_assignment(&record)?);
@@ -60,7 +60,7 @@ impl Group {
     }
 
     /// The classic group to become, once only classic members are left and all have synced the same generation.
-    pub fn to_classic(&self, state: &State) -> Option<GroupRecord> {
+    pub(super) fn to_classic(&self, state: &State) -> Option<GroupRecord> {
         let is_ready = |member: &Member| {
             // A broker with another value of the key would make its member's next heartbeat undo the conversion.
             let is_agreed = self.unknown_assignor_count > 0 || member.settings.is_none_or(|own| !own.assigns_classic);
@@ -89,12 +89,12 @@ impl Group {
     }
 
     /// Whether the group has this form on behalf of its classic members, and not only because it has others too.
-    pub fn serves_classic(&self) -> bool {
+    pub(super) fn serves_classic(&self) -> bool {
         self.header.is_classic || (self.classic_count > 0 && self.settings().assigns_classic)
     }
 
     /// Unlike a classic group, it shows assignments during a rebalance, because its members keep reading.
-    pub fn describe_as_classic(&self, state: &State) -> DescribedGroup {
+    pub(super) fn describe_as_classic(&self, state: &State) -> DescribedGroup {
         let protocol_name = self.common_protocol().unwrap_or_default();
         let members = self.members.iter().map(|(id, member)| {
             let mut protocols = member.profile.classic.iter().flat_map(|classic| &classic.protocols);
@@ -124,7 +124,7 @@ impl Group {
     }
 
     /// `size_max` is the limit on the members of a classic group.
-    pub fn classic_call(&mut self, cx: &Cx<'_>, call: GroupCall, size_max: usize) -> Reply {
+    pub(super) fn classic_call(&mut self, cx: &Cx<'_>, call: GroupCall, size_max: usize) -> Reply {
         match call {
             GroupCall::Join { request, fresh_id } => {
                 let id = request.member_id.clone();
@@ -137,7 +137,7 @@ impl Group {
         }
     }
 
-    pub fn classic_heartbeat(&mut self, now: MonoTime, request: &MemberHeartbeat) -> Result<(), KafkaError> {
+    pub(super) fn classic_heartbeat(&mut self, now: MonoTime, request: &MemberHeartbeat) -> Result<(), KafkaError> {
         let id = &request.member_id;
         self.note_connection(now, id, Signal::Heartbeat, request.connection);
         self.classic_member(id, request.instance_id.as_deref(), request.generation_id)?;

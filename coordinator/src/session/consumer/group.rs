@@ -128,23 +128,23 @@ impl WorkingCopy for Group {
 }
 
 impl Group {
-    pub fn id(&self) -> &str {
+    pub(super) fn id(&self) -> &str {
         &self.header.group_id
     }
 
-    pub fn settings(&self) -> ConsumerSettings {
+    pub(super) fn settings(&self) -> ConsumerSettings {
         self.header.settings.unwrap_or_default()
     }
 
-    pub fn is_assigning(&self) -> bool {
+    pub(super) fn is_assigning(&self) -> bool {
         self.epoch > self.header.assignment_epoch
     }
 
-    pub fn is_stable(&self) -> bool {
+    pub(super) fn is_stable(&self) -> bool {
         !self.is_assigning() && self.unreconciled.is_empty()
     }
 
-    pub fn state_name(&self) -> &'static str {
+    pub(super) fn state_name(&self) -> &'static str {
         if self.members.is_empty() {
             "Empty"
         } else if self.is_assigning() {
@@ -156,7 +156,7 @@ impl Group {
         }
     }
 
-    pub fn describe(&self) -> DescribedConsumerGroup {
+    pub(super) fn describe(&self) -> DescribedConsumerGroup {
         DescribedConsumerGroup {
             group_id: self.id().to_owned(),
             error: Some(ok()),
@@ -171,7 +171,7 @@ impl Group {
 
     /// # Errors
     /// UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if another member has the instance id.
-    pub fn member(&self, id: &str, instance: Option<&str>) -> Result<&Member, KafkaError> {
+    pub(super) fn member(&self, id: &str, instance: Option<&str>) -> Result<&Member, KafkaError> {
         let unknown = || unknown_member(self.id(), id);
         if let Some(instance) = instance
             && self.instances.get(instance).ok_or_else(unknown)? != id
@@ -182,7 +182,7 @@ impl Group {
         self.members.get(id).map(Box::as_ref).ok_or_else(unknown)
     }
 
-    pub fn check_commit(&self, state: &State, commit: &GroupCommit) -> Result<(), KafkaError> {
+    pub(super) fn check_commit(&self, state: &State, commit: &GroupCommit) -> Result<(), KafkaError> {
         if commit.generation_id < 0 && self.members.is_empty() {
             return Ok(());
         }
@@ -201,7 +201,7 @@ impl Group {
     ///
     /// # Errors
     /// GROUP_MAX_SIZE_REACHED. Nothing has changed then.
-    pub fn upsert(
+    pub(super) fn upsert(
         &mut self,
         cx: &Cx<'_>,
         id: &str,
@@ -255,7 +255,7 @@ impl Group {
 
     /// Takes over a member's settings if they have changed. Only a change counts, so that brokers with different files do not
     /// overwrite each other at every heartbeat.
-    pub fn take_settings(&mut self, id: &str, settings: Option<ConsumerSettings>) {
+    pub(super) fn take_settings(&mut self, id: &str, settings: Option<ConsumerSettings>) {
         let is_new = self.members.get(id).is_none_or(|member| member.settings != settings);
         if is_new && settings.is_some() && self.header.settings != settings {
             self.header.settings = settings;
@@ -307,7 +307,7 @@ impl Group {
     }
 
     /// Deleted partitions leave the member's target at once. No client could take them until the assignor runs.
-    pub fn drop_deleted_from_target(&mut self, state: &State, id: &str) {
+    pub(super) fn drop_deleted_from_target(&mut self, state: &State, id: &str) {
         let is_assigning = self.is_assigning();
         let Some(member) = self.members.get_mut(id).filter(|_| is_assigning) else { return };
         let count = member.ownership.target.len();
@@ -317,13 +317,13 @@ impl Group {
         }
     }
 
-    pub fn find_name_holders(&mut self, state: &State) {
+    pub(super) fn find_name_holders(&mut self, state: &State) {
         let holders =
             self.members.iter().filter(|(_, member)| self.serves_classic() && member.holds_deleted_name(state));
         self.name_holders = holders.map(|(id, _)| id.clone()).collect();
     }
 
-    pub fn remove(&mut self, id: &str, why: Departure) {
+    pub(super) fn remove(&mut self, id: &str, why: Departure) {
         let Some(member) = self.detach(id) else { return };
         self.disconnects.forget(id);
         for tp in member.ownership.owned().filter(|_| !mutant!("assign-frees-on-leave")) {
@@ -336,7 +336,7 @@ impl Group {
         self.departed.push((id.to_owned(), member.ownership.target));
     }
 
-    pub fn attach(&mut self, id: &str, member: Box<Member>) {
+    pub(super) fn attach(&mut self, id: &str, member: Box<Member>) {
         self.instances.extend(member.profile.instance_id.clone().map(|instance| (instance, id.to_owned())));
         self.profile_bytes += profile_bytes(id, &member.profile);
         self.classic_count += usize::from(member.is_classic());
@@ -358,7 +358,7 @@ impl Group {
         Some(member)
     }
 
-    pub fn mark_changed(&mut self, id: &str) {
+    pub(super) fn mark_changed(&mut self, id: &str) {
         self.is_dirty = true;
         self.changed_members.insert(id.to_owned());
         if self.members.get(id).is_some_and(|member| !member.ownership.is_reconciled()) {
@@ -368,14 +368,14 @@ impl Group {
         }
     }
 
-    pub fn raise_epoch(&mut self, cause: Note) {
+    pub(super) fn raise_epoch(&mut self, cause: Note) {
         self.epoch = self.epoch.saturating_add(1);
         self.is_dirty = true;
         self.notes.extend([cause, Note::Opened]);
     }
 
     /// Restarts the member's session, and starts its rebalance timeout if it has partitions to give up.
-    pub fn renew(&mut self, now: MonoTime, id: &str) {
+    pub(super) fn renew(&mut self, now: MonoTime, id: &str) {
         let default_ms = self.settings().session_timeout_ms;
         let Some(member) = self.members.get_mut(id) else { return };
         member.session_deadline = now.plus_ms(member.session_timeout_ms(default_ms).into());
@@ -386,13 +386,19 @@ impl Group {
     }
 
     /// A heartbeat or SyncGroup shows that its member is alive, even if it is refused.
-    pub fn note_connection(&mut self, now: MonoTime, id: &str, signal: Signal, connection: Option<MemberConnection>) {
+    pub(super) fn note_connection(
+        &mut self,
+        now: MonoTime,
+        id: &str,
+        signal: Signal,
+        connection: Option<MemberConnection>,
+    ) {
         if self.members.contains_key(id) {
             self.disconnects.heard(now, id, signal, connection);
         }
     }
 
-    pub fn connection_closed(&mut self, now: MonoTime, report: &ClosedConnection) {
+    pub(super) fn connection_closed(&mut self, now: MonoTime, report: &ClosedConnection) {
         let Some(member) = self.members.get(&report.member_id) else { return };
         let standing = Standing {
             is_static: member.profile.instance_id.is_some(),
@@ -404,7 +410,7 @@ impl Group {
         self.disconnects.closed(now, report, standing);
     }
 
-    pub fn extend_timers(&mut self, outage: Outage) {
+    pub(super) fn extend_timers(&mut self, outage: Outage) {
         let default_ms = self.settings().session_timeout_ms;
         for member in self.members.values_mut() {
             let timeout_ms = member.session_timeout_ms(default_ms);
@@ -416,7 +422,7 @@ impl Group {
     }
 
     /// Runs the timers that are due. Afterwards [`Group::next_deadline`] is in the future.
-    pub fn tick(&mut self, cx: &Cx<'_>) {
+    pub(super) fn tick(&mut self, cx: &Cx<'_>) {
         self.pending.expire(cx.now);
         while let Some(id) = self.disconnects.take_due(cx.now) {
             self.remove(&id, Departure::Disconnected);
@@ -445,7 +451,7 @@ impl Group {
     }
 
     /// The command that stores everything changed since the last one.
-    pub fn take_change(&mut self) -> ChangeConsumerGroup {
+    pub(super) fn take_change(&mut self) -> ChangeConsumerGroup {
         check!(InvariantId::Group1, self.epoch >= self.stored_epoch);
         self.is_dirty = false;
         self.header.version += 1;

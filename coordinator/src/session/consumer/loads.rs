@@ -13,7 +13,7 @@ use crate::registry::state::topic_id;
 pub(super) struct Loads(BTreeMap<i32, (MonoTime, BTreeMap<Tp, u64>)>);
 
 impl Loads {
-    pub fn report(&mut self, now: MonoTime, report: &LoadReport) {
+    pub(super) fn report(&mut self, now: MonoTime, report: &LoadReport) {
         self.0.retain(|_, (expiry, _)| *expiry > now);
         let rates = report.partitions.iter();
         let rates =
@@ -22,7 +22,7 @@ impl Loads {
     }
 
     /// Produced bytes per second. After a leader change, one broker's average falls as the other's rises, so they add up.
-    pub fn of(&self, now: MonoTime, tp: Tp) -> u64 {
+    pub(super) fn of(&self, now: MonoTime, tp: Tp) -> u64 {
         self.0.values().filter(|(expiry, _)| *expiry > now).filter_map(|(_, rates)| rates.get(&tp)).sum()
     }
 }

@@ -34,7 +34,7 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub fn restore(stored: &ConsumerMember) -> Member {
+    pub(super) fn restore(stored: &ConsumerMember) -> Member {
         let with_epochs = |sets: &[PartitionSet]| {
             partitions(sets).zip(sets.iter().flat_map(|set| set.epochs.iter().copied())).collect()
         };
@@ -57,12 +57,12 @@ impl Member {
         }
     }
 
-    pub fn session_timeout_ms(&self, default_ms: u32) -> u32 {
+    pub(super) fn session_timeout_ms(&self, default_ms: u32) -> u32 {
         let classic_ms = self.profile.classic.as_ref().map(|classic| classic.session_timeout_ms);
         classic_ms.or(self.settings.map(|own| own.session_timeout_ms)).unwrap_or(default_ms)
     }
 
-    pub fn to_record(&self) -> ConsumerMember {
+    pub(super) fn to_record(&self) -> ConsumerMember {
         let with_epochs = |owned: &BTreeMap<Tp, i32>| {
             let (mut sets, mut epochs) = (to_sets(owned.keys()), owned.values().copied());
             for set in &mut sets {
@@ -81,7 +81,7 @@ impl Member {
         }
     }
 
-    pub fn who(&self, id: &str) -> Who {
+    pub(super) fn who(&self, id: &str) -> Who {
         Who {
             member_id: id.to_owned(),
             instance_id: self.profile.instance_id.clone(),
@@ -90,34 +90,34 @@ impl Member {
         }
     }
 
-    pub fn is_classic(&self) -> bool {
+    pub(super) fn is_classic(&self) -> bool {
         self.profile.classic.is_some()
     }
 
     /// The assignor that a classic member prefers.
-    pub fn classic_assignor(&self) -> Option<&str> {
+    pub(super) fn classic_assignor(&self) -> Option<&str> {
         Some(&self.profile.classic.as_ref()?.protocols.first()?.name)
     }
 
     /// A classic member reads by name, so it would also read a new topic with the name of a deleted one.
-    pub fn holds_deleted_name(&self, state: &State) -> bool {
+    pub(super) fn holds_deleted_name(&self, state: &State) -> bool {
         self.is_classic() && self.ownership.owned().any(|tp| !exists(state, tp))
     }
 
-    pub fn has_unknown_assignor(&self) -> bool {
+    pub(super) fn has_unknown_assignor(&self) -> bool {
         self.classic_assignor().is_some_and(|name| !is_known(name))
     }
 
-    pub fn deadline(&self) -> MonoTime {
+    pub(super) fn deadline(&self) -> MonoTime {
         self.ownership.rebalance_deadline.map_or(self.session_deadline, |deadline| deadline.min(self.session_deadline))
     }
 
-    pub fn start_rebalance_timer(&mut self, now: MonoTime) {
+    pub(super) fn start_rebalance_timer(&mut self, now: MonoTime) {
         self.ownership.rebalance_deadline.get_or_insert(now.plus_ms(self.profile.rebalance_timeout_ms.into()));
     }
 
     /// Call it after each step of a member of the consumer protocol.
-    pub fn note_report(&mut self, reported: Option<&BTreeSet<Tp>>, step: Step) {
+    pub(super) fn note_report(&mut self, reported: Option<&BTreeSet<Tp>>, step: Step) {
         let Ownership { assigned, revoking, .. } = &self.ownership;
         self.has_confirmed =
             reported.map_or(self.has_confirmed && !step.has_new_assignment, |reported| assigned.keys().eq(reported));
@@ -132,7 +132,7 @@ impl Member {
     ///
     /// librdkafka reports only changes: 1. it is assigned a partition; 2. the topic is deleted before it has looked up the name,
     /// so it never takes the partition; 3. the revocation changes nothing for it.
-    pub fn needs_full_heartbeat(&self, state: &State) -> bool {
+    pub(super) fn needs_full_heartbeat(&self, state: &State) -> bool {
         !self.ownership.revoking.is_empty()
             && !self.will_report
             && self.ownership.owned().any(|tp| !exists(state, tp))

@@ -54,79 +54,79 @@ enum Held {
 pub(super) type Refusal = fn(KafkaError) -> Reply;
 
 impl Consumers {
-    pub fn restore(state: &State, now: MonoTime) -> Consumers {
+    pub(super) fn restore(state: &State, now: MonoTime) -> Consumers {
         let copies = WorkingCopies::restore(state, state.consumers.ids(), now);
         Consumers { copies, batches: BTreeMap::new(), loads: Loads::default() }
     }
 
-    pub fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.copies.count()
     }
 
-    pub fn ids_from<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a str> + use<'a> {
+    pub(super) fn ids_from<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a str> + use<'a> {
         self.copies.ids_from(from)
     }
 
-    pub fn extend_timers(&mut self, outage: Outage) {
+    pub(super) fn extend_timers(&mut self, outage: Outage) {
         self.copies.groups_mut().for_each(|group| group.extend_timers(outage));
     }
 
     /// For changes that bring no removal forward.
-    pub fn disconnects_mut(&mut self, id: &str) -> Option<&mut Disconnects> {
+    pub(super) fn disconnects_mut(&mut self, id: &str) -> Option<&mut Disconnects> {
         Some(&mut self.copies.live_mut(id)?.group.disconnects)
     }
 
-    pub fn excuse_suspects(&mut self) {
+    pub(super) fn excuse_suspects(&mut self) {
         self.copies.groups_mut().for_each(|group| group.disconnects.excuse_all());
     }
 
     /// Sets no timer: only a later request of another member can schedule a removal.
-    pub fn connection_closed(&mut self, now: MonoTime, report: &ClosedConnection) {
+    pub(super) fn connection_closed(&mut self, now: MonoTime, report: &ClosedConnection) {
         if let Some(live) = self.copies.live_mut(&report.group_id) {
             live.group.connection_closed(now, report);
         }
     }
 
-    pub fn next_deadline(&self) -> Option<MonoTime> {
+    pub(super) fn next_deadline(&self) -> Option<MonoTime> {
         self.copies.next_deadline()
     }
 
     /// `None` unless the group is live, as in the methods below.
-    pub fn check_commit(&self, state: &State, commit: &GroupCommit) -> Option<Result<(), KafkaError>> {
+    pub(super) fn check_commit(&self, state: &State, commit: &GroupCommit) -> Option<Result<(), KafkaError>> {
         Some(self.copies.get(&commit.group_id)?.check_commit(state, commit))
     }
 
-    pub fn subscribed_topics(&self, id: &str) -> Option<BTreeSet<&str>> {
+    pub(super) fn subscribed_topics(&self, id: &str) -> Option<BTreeSet<&str>> {
         Some(self.copies.get(id)?.subscriptions.topics())
     }
 
-    pub fn epoch_with_members(&self, id: &str) -> Option<i32> {
+    pub(super) fn epoch_with_members(&self, id: &str) -> Option<i32> {
         self.copies.get(id).filter(|group| !group.members.is_empty()).map(|group| group.epoch)
     }
 
-    pub fn state_name(&self, id: &str) -> Option<&'static str> {
+    pub(super) fn state_name(&self, id: &str) -> Option<&'static str> {
         Some(self.copies.get(id)?.state_name())
     }
 
-    pub fn member_named(&self, id: &str, member_id: &str) -> Option<Who> {
+    pub(super) fn member_named(&self, id: &str, member_id: &str) -> Option<Who> {
         Some(self.copies.get(id)?.members.get(member_id)?.who(member_id))
     }
 
-    pub fn subscribed_by(&self, id: &str, member_id: &str) -> Option<Vec<&str>> {
+    pub(super) fn subscribed_by(&self, id: &str, member_id: &str) -> Option<Vec<&str>> {
         let group = self.copies.get(id)?;
         Some(subscriptions::topics_of(group.subscriptions.get(group.members.get(member_id)?.subscription)?).collect())
     }
 
-    pub fn assignor(&self, id: &str) -> Option<Assignor> {
+    pub(super) fn assignor(&self, id: &str) -> Option<Assignor> {
         Some(self.copies.get(id)?.elected_assignor())
     }
 
     /// Produced bytes per second.
-    pub fn load(&self, now: MonoTime, topic: TopicId, index: i32) -> u64 {
+    pub(super) fn load(&self, now: MonoTime, topic: TopicId, index: i32) -> u64 {
         self.loads.of(now, (topic, index))
     }
 
-    pub fn membership<'a>(&self, state: &'a State, id: &str) -> Option<Membership<'a>> {
+    pub(super) fn membership<'a>(&self, state: &'a State, id: &str) -> Option<Membership<'a>> {
         let group = self.copies.get(id)?;
         let members = group.members.iter().map(|(id, member)| {
             let owned = member.ownership.owned();
@@ -144,12 +144,12 @@ impl Consumers {
     }
 
     /// For DescribeGroups. `None` unless the group has this form on behalf of its classic members.
-    pub fn describe_as_classic(&self, state: &State, id: &str) -> Option<DescribedGroup> {
+    pub(super) fn describe_as_classic(&self, state: &State, id: &str) -> Option<DescribedGroup> {
         Some(self.copies.get(id).filter(|group| group.serves_classic())?.describe_as_classic(state))
     }
 
     /// The members that own paused partitions.
-    pub fn holders(&self, state: &State, id: &str) -> Option<Vec<PauseHolder>> {
+    pub(super) fn holders(&self, state: &State, id: &str) -> Option<Vec<PauseHolder>> {
         let holders = self.copies.get(id)?.members.iter().filter_map(|(member_id, member)| {
             let owned = member.ownership.owned().filter_map(|(topic, index)| Some((state.topic_name(*topic)?, *index)));
             let topics = listed(owned.filter(|(topic, index)| state.pauses.covers(id, topic, *index)));
@@ -158,7 +158,7 @@ impl Consumers {
         Some(holders.collect())
     }
 
-    pub fn reply_when_stored(
+    pub(super) fn reply_when_stored(
         &mut self,
         id: &str,
         ticket: Ticket,

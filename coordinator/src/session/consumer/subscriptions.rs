@@ -17,7 +17,7 @@ pub(super) struct Subscriptions {
 }
 
 impl Subscriptions {
-    pub fn restore(stored: &StoredGroup) -> Subscriptions {
+    pub(super) fn restore(stored: &StoredGroup) -> Subscriptions {
         let mut by_id = BTreeMap::new();
         for id in stored.members.values().map(|member| member.subscription) {
             by_id.entry(id).or_insert_with(|| (stored.subscriptions.get(&id).cloned().unwrap_or_default(), 0)).1 += 1;
@@ -26,25 +26,25 @@ impl Subscriptions {
         Subscriptions { by_id, changed: BTreeSet::new(), bytes }
     }
 
-    pub fn get(&self, id: u32) -> Option<&ConsumerSubscription> {
+    pub(super) fn get(&self, id: u32) -> Option<&ConsumerSubscription> {
         self.by_id.get(&id).map(|(subscription, _)| subscription)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (u32, &ConsumerSubscription)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &ConsumerSubscription)> {
         self.by_id.iter().map(|(id, (subscription, _))| (*id, subscription))
     }
 
     /// The encoded size of all subscriptions after adding one.
-    pub fn bytes_with(&self, added: Option<&ConsumerSubscription>) -> usize {
+    pub(super) fn bytes_with(&self, added: Option<&ConsumerSubscription>) -> usize {
         self.bytes + added.filter(|added| self.find(added).is_none()).map_or(0, Message::encoded_len)
     }
 
-    pub fn topics(&self) -> BTreeSet<&str> {
+    pub(super) fn topics(&self) -> BTreeSet<&str> {
         self.iter().flat_map(|(_, subscription)| topics_of(subscription)).collect_tree()
     }
 
     /// Counts one more member with this subscription. Ids start at 1.
-    pub fn acquire(&mut self, subscription: ConsumerSubscription) -> u32 {
+    pub(super) fn acquire(&mut self, subscription: ConsumerSubscription) -> u32 {
         let id = self.find(&subscription).unwrap_or_else(|| {
             let free = (1..).zip(self.by_id.keys()).take_while(|(expected, id)| expected == *id).count() as u32 + 1;
             self.bytes += subscription.encoded_len();
@@ -55,7 +55,7 @@ impl Subscriptions {
         id
     }
 
-    pub fn release(&mut self, id: u32) {
+    pub(super) fn release(&mut self, id: u32) {
         let Some((subscription, count)) = self.by_id.get_mut(&id) else { return };
         *count -= 1;
         if *count == 0 {
@@ -65,7 +65,7 @@ impl Subscriptions {
         }
     }
 
-    pub fn take_changes(&mut self) -> Vec<ConsumerSubscriptionRecord> {
+    pub(super) fn take_changes(&mut self) -> Vec<ConsumerSubscriptionRecord> {
         let changed = std::mem::take(&mut self.changed).into_iter();
         changed
             .map(|id| ConsumerSubscriptionRecord { group_id: String::new(), id, subscription: self.get(id).cloned() })

@@ -33,7 +33,7 @@ impl Input {
 
 impl Group {
     /// The group's configured assignor, else the one that most members ask for, else the default.
-    pub fn elected_assignor(&self) -> Assignor {
+    pub(super) fn elected_assignor(&self) -> Assignor {
         let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
         for member in self.members.values() {
             *votes.entry(self.vote_of(member)).or_default() += 1;
@@ -47,13 +47,13 @@ impl Group {
     }
 
     /// A classic member that prefers `range` may join topics by partition, so it keeps the co-partitioning.
-    pub fn vote_of(&self, member: &Member) -> Assignor {
+    pub(super) fn vote_of(&self, member: &Member) -> Assignor {
         let is_heard = self.header.is_classic || self.settings().assigns_classic;
         if is_heard && member.classic_assignor() == Some("range") { Assignor::Range } else { member.profile.assignor() }
     }
 
     /// Changes within the assignment interval share one run of the assignor (KIP-1263).
-    pub fn next_assignment(&self) -> Option<MonoTime> {
+    pub(super) fn next_assignment(&self) -> Option<MonoTime> {
         let settings = self.settings();
         if self.is_assigning() {
             if !self.unresolved.is_empty() {
@@ -66,7 +66,7 @@ impl Group {
         (self.header.assignor() == Assignor::Load).then_some(next_check)
     }
 
-    pub fn assign_if_due(&mut self, cx: &Cx<'_>) {
+    pub(super) fn assign_if_due(&mut self, cx: &Cx<'_>) {
         self.notice_pause(cx.state);
         self.notice_changes(cx);
         if self.next_assignment().is_none_or(|due| due > cx.now) {
@@ -94,7 +94,11 @@ impl Group {
     }
 
     /// Evens out the load once, whatever the group's threshold.
-    pub fn rebalance(&mut self, cx: &Cx<'_>, is_dry_run: bool) -> Result<RebalanceConsumersResponse, KafkaError> {
+    pub(super) fn rebalance(
+        &mut self,
+        cx: &Cx<'_>,
+        is_dry_run: bool,
+    ) -> Result<RebalanceConsumersResponse, KafkaError> {
         if self.elected_assignor() == Assignor::Range {
             let message = format!(
                 "group '{}' uses the range assignor, and moves by load would separate co-partitioned topics; if that is \

@@ -36,7 +36,7 @@ pub(in crate::session) struct Advance {
 }
 
 impl Cycle {
-    pub fn take(&mut self, now: MonoTime, advance: &Advance) {
+    pub(crate) fn take(&mut self, now: MonoTime, advance: &Advance) {
         if self.round_at.is_none_or(|at| ms_between(at, now) >= ROUND_MS) {
             self.round_at = Some(now);
             self.round_count = self.round_count.saturating_add(1);
@@ -68,18 +68,18 @@ impl Cycle {
     }
 
     /// How long a record may wait before it is overdue; `None` while the cycle is unknown.
-    pub fn patience_ms(&self, now: MonoTime) -> Option<i64> {
+    pub(crate) fn patience_ms(&self, now: MonoTime) -> Option<i64> {
         let repeated_ms = kept_ms(now, self.longest[0]).min(kept_ms(now, self.longest[1]));
         let cycle_ms = self.recent_ms?.max(repeated_ms);
         Some(cycle_ms.saturating_add(cycle_ms / 2).max(PATIENCE_MS_MIN))
     }
 
     /// A consumer that assigns its own partitions commits exactly as a seek does, but keeps doing so.
-    pub fn has_outside_consumer(&self) -> bool {
+    pub(crate) fn has_outside_consumer(&self) -> bool {
         self.outside_round_count > SEEKS_MAX
     }
 
-    pub fn is_expired(&self, now: MonoTime) -> bool {
+    pub(crate) fn is_expired(&self, now: MonoTime) -> bool {
         let idle_ms = self.round_at.map_or(i64::MAX, |at| ms_between(at, now));
         // Only the cycle tells a dead consumer without membership from a seek.
         let kept_ms = if self.has_outside_consumer() { OUTSIDE_KEPT_MS } else { KEPT_MS };

@@ -53,7 +53,7 @@ pub(super) struct PartitionFacts<'a> {
 }
 
 impl Facts<'_> {
-    pub fn unmoved_ms(&self, partition: &PartitionFacts<'_>) -> i64 {
+    pub(super) fn unmoved_ms(&self, partition: &PartitionFacts<'_>) -> i64 {
         let unseen = if self.are_commits_tracked { i64::MAX } else { 0 };
         partition.commits.map_or(unseen, |commits| ms_between(commits.moved_at, self.now))
     }
@@ -61,29 +61,29 @@ impl Facts<'_> {
 
 impl<'a> PartitionFacts<'a> {
     /// The owner's member id.
-    pub fn reader(&self) -> Option<&'a str> {
+    pub(super) fn reader(&self) -> Option<&'a str> {
         Some(&self.owner?.who.member_id)
     }
 
     /// Without an offset, from the log's start.
-    pub fn lag(&self) -> Option<i64> {
+    pub(super) fn lag(&self) -> Option<i64> {
         Some(self.log?.lag(self.offset.unwrap_or(Offset::ZERO)))
     }
 
-    pub fn deleted(&self) -> i64 {
+    pub(super) fn deleted(&self) -> i64 {
         self.log.zip(self.offset).map(|(log, offset)| log.deleted(offset)).map_or(0, |lost| lost.end - lost.start)
     }
 
-    pub fn lacks_offset(&self) -> bool {
+    pub(super) fn lacks_offset(&self) -> bool {
         self.offset.is_none() && self.lag().is_some_and(|lag| lag > 0)
     }
 
     /// The records of the last minute.
-    pub fn written(&self, now: MonoTime) -> i64 {
+    pub(super) fn written(&self, now: MonoTime) -> i64 {
         self.log.map_or(0, |log| Offset(log.bounds.end_offset).since(log.end_before(now, 60_000)))
     }
 
-    pub fn silent_ms(&self, now: MonoTime) -> Option<i64> {
+    pub(super) fn silent_ms(&self, now: MonoTime) -> Option<i64> {
         self.owner?.silent_ms(now)
     }
 }

@@ -63,12 +63,12 @@ pub(super) struct MemberFacts<'a> {
 }
 
 impl Diagnoses {
-    pub fn new(request: DiagnoseGroupsRequest, time: Timestamp) -> Diagnoses {
+    pub(crate) fn new(request: DiagnoseGroupsRequest, time: Timestamp) -> Diagnoses {
         Diagnoses { request, time, walk: Walk::Start, group_count: 0, response: DiagnoseGroupsResponse::default() }
     }
 
     /// Adds the next groups in order of id. Returns whether they were the last.
-    pub fn read_slice(&mut self, now: MonoTime, session: &Session, state: &State) -> bool {
+    pub(crate) fn read_slice(&mut self, now: MonoTime, session: &Session, state: &State) -> bool {
         let (time, is_paused_queue) =
             (self.time, |id: &str| state.has_share_group(id) && state.pauses.get(id).is_some());
         if let Some(id) = &self.request.group_id {

@@ -32,7 +32,7 @@ pub(super) struct Restarts<'a> {
 
 impl<'a> Facts<'a> {
     /// For how long records have waited at the partition's unchanged offset, if that is overdue.
-    pub fn overdue_ms(&self, one: &PartitionFacts<'_>, log: &Log, readers: &Readers<'_>) -> Option<i64> {
+    pub(super) fn overdue_ms(&self, one: &PartitionFacts<'_>, log: &Log, readers: &Readers<'_>) -> Option<i64> {
         let Readers { busy, active } = readers;
         let waited_ms = self.waited_ms(one, log);
         let commits_topic = one.offset.is_some() || one.topic_has_offset;
@@ -64,7 +64,7 @@ impl<'a> Facts<'a> {
         (counted_ms >= allowed_ms.max(own_ms)).then_some(waited_ms)
     }
 
-    pub fn readers(&self) -> Readers<'a> {
+    pub(super) fn readers(&self) -> Readers<'a> {
         let is_recent = |at: MonoTime| ms_between(at, self.now) < self.patience_ms();
         let with = |test: &dyn Fn(&Window) -> bool| {
             self.partitions
@@ -80,7 +80,7 @@ impl<'a> Facts<'a> {
     }
 
     /// Whether the records have become older at each commit for longer than a burst lasts, and still do.
-    pub fn is_losing_ground(&self, commits: &Window) -> bool {
+    pub(super) fn is_losing_ground(&self, commits: &Window) -> bool {
         let (patience_ms, rise) = (self.patience_ms(), commits.rise());
         let goes_on = ms_between(rise.at, self.now) / 2 <= patience_ms.max(rise.gap_ms);
         let since_resume_ms = self.resumed_ms - ms_between(rise.at, self.now);
@@ -88,7 +88,7 @@ impl<'a> Facts<'a> {
     }
 
     /// For how long records have waited since the offset last changed, beyond the delay at which the group reads.
-    pub fn waited_ms(&self, one: &PartitionFacts<'_>, log: &Log) -> i64 {
+    pub(super) fn waited_ms(&self, one: &PartitionFacts<'_>, log: &Log) -> i64 {
         if let Some(offset) = one.offset {
             let waited_ms = log.waiting_ms(self.now, offset).min(self.unmoved_ms(one));
             return waited_ms - one.commits.map_or(0, |commits| commits.delay_ms);
@@ -99,13 +99,13 @@ impl<'a> Facts<'a> {
     }
 
     /// The allowed wait that follows from the cycle; the minimum while the cycle is unknown.
-    pub fn patience_ms(&self) -> i64 {
+    pub(super) fn patience_ms(&self) -> i64 {
         let least_ms = if self.membership.is_streams { STREAMS_PATIENCE_MS_MIN } else { PATIENCE_MS_MIN };
         self.cycle_patience_ms.unwrap_or(0).max(least_ms)
     }
 
     /// Counts the joins that follow a departure, so members that stop and start together count once.
-    pub fn restarts(&self, within_ms: i64) -> Option<Restarts<'a>> {
+    pub(super) fn restarts(&self, within_ms: i64) -> Option<Restarts<'a>> {
         let (mut returns, mut departure) = (Vec::new(), None);
         for (age_ms, event) in self.events.iter().rev().filter(|(ms, _)| *ms < within_ms.min(RESTARTS_WINDOW_MS)) {
             if Departure::KINDS.contains(&event.kind.as_str()) {
@@ -121,7 +121,7 @@ impl<'a> Facts<'a> {
     }
 
     /// Since the group lost its last member, or got its first. `i64::MAX` if the timeline has neither.
-    pub fn phase_ms(&self) -> i64 {
+    pub(super) fn phase_ms(&self) -> i64 {
         let emptied = || self.events.iter().find(|(_, event)| event.kind == EMPTIED).map(|(age_ms, _)| *age_ms);
         let kinds = self.events.iter().map(|(age_ms, event)| (*age_ms, event.kind.as_str()));
         let found = if self.membership.members.is_empty() { emptied() } else { occupied_ms(kinds) };

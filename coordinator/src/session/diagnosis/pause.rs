@@ -8,7 +8,7 @@ use crate::session::logs::Log;
 
 impl Facts<'_> {
     /// The paused partition that retention overtakes first, among those that have used three quarters of a limit.
-    pub fn paused_too_long(&self, is_held: impl Fn(&str) -> bool) -> Option<GroupDiagnosis> {
+    pub(super) fn paused_too_long(&self, is_held: impl Fn(&str) -> bool) -> Option<GroupDiagnosis> {
         let paused = self.partitions.iter().filter(|one| one.is_paused);
         let threatened = paused.filter_map(|one| Some((self.time_left_ms(one, one.log?, is_held(one.topic))?, one)));
         let threatened = Vec::from_iter(threatened);

@@ -15,7 +15,7 @@ use crate::session::timeline::{JOINED, REWOUND};
 
 impl<'a> Facts<'a> {
     /// `is_held` tells whether retention by age waits for the group in a topic.
-    pub fn diagnose(&self, is_held: impl Fn(&str) -> bool) -> GroupDiagnosis {
+    pub(super) fn diagnose(&self, is_held: impl Fn(&str) -> bool) -> GroupDiagnosis {
         let found = if self.is_linked {
             None
         } else if self.is_running() {
@@ -42,7 +42,7 @@ impl<'a> Facts<'a> {
     }
 
     /// A paused share group. Its other problems are found by its partitions' leaders.
-    pub fn diagnose_queue(&self, is_held: impl Fn(&str) -> bool) -> GroupDiagnosis {
+    pub(super) fn diagnose_queue(&self, is_held: impl Fn(&str) -> bool) -> GroupDiagnosis {
         self.with_counts(self.paused_too_long(is_held).unwrap_or_else(|| plain(Condition::Paused)))
     }
 

@@ -90,7 +90,7 @@ impl Group {
         }
     }
 
-    pub fn connection_closed(&mut self, now: MonoTime, report: &ClosedConnection) {
+    pub(crate) fn connection_closed(&mut self, now: MonoTime, report: &ClosedConnection) {
         // A request that waits has its own connection, and is withdrawn if that closes.
         let member = self.members.get(&report.member_id).filter(|member| member.tickets().next().is_none());
         let Some(member) = member else { return };

@@ -37,7 +37,7 @@ pub(super) struct Member {
 pub(super) struct Waiter(pub Ticket);
 
 impl Member {
-    pub fn new(request: JoinRequest) -> Member {
+    pub(super) fn new(request: JoinRequest) -> Member {
         let mut member = Member {
             instance_id: request.instance_id.clone(),
             client_id: String::new(),
@@ -57,7 +57,7 @@ impl Member {
         member
     }
 
-    pub fn restore(stored: &GroupMember, assigned: bool, now: MonoTime) -> Member {
+    pub(super) fn restore(stored: &GroupMember, assigned: bool, now: MonoTime) -> Member {
         let mut member = Member {
             instance_id: stored.instance_id.clone(),
             client_id: stored.client_id.clone(),
@@ -78,7 +78,7 @@ impl Member {
         member
     }
 
-    pub fn to_record(&self, id: &str) -> GroupMember {
+    pub(super) fn to_record(&self, id: &str) -> GroupMember {
         GroupMember {
             member_id: id.to_owned(),
             instance_id: self.instance_id.clone(),
@@ -91,7 +91,7 @@ impl Member {
         }
     }
 
-    pub fn who(&self, id: &str) -> Who {
+    pub(super) fn who(&self, id: &str) -> Who {
         Who {
             member_id: id.to_owned(),
             instance_id: self.instance_id.clone(),
@@ -101,7 +101,7 @@ impl Member {
     }
 
     /// Takes the settings and protocols of a new JoinGroup. The instance id and the assignment stay.
-    pub fn update(&mut self, request: JoinRequest) {
+    pub(super) fn update(&mut self, request: JoinRequest) {
         self.client_id = request.client_id;
         self.client_host = request.client_host;
         self.session_timeout_ms = request.session_timeout_ms;
@@ -111,7 +111,7 @@ impl Member {
     }
 
     /// Whether `request` has the same protocols and metadata as the member.
-    pub fn offers(&self, request: &JoinRequest) -> bool {
+    pub(super) fn offers(&self, request: &JoinRequest) -> bool {
         self.protocols.len() == request.protocols.len()
             && self
                 .protocols
@@ -120,36 +120,36 @@ impl Member {
                 .all(|(own, other)| own.name == other.name && own.metadata == other.metadata)
     }
 
-    pub fn protocol_names(&self) -> BTreeSet<&str> {
+    pub(super) fn protocol_names(&self) -> BTreeSet<&str> {
         self.protocols.iter().map(|protocol| protocol.name.as_str()).collect_tree()
     }
 
     /// Its requests that wait for a response.
-    pub fn tickets(&self) -> impl Iterator<Item = Ticket> {
+    pub(super) fn tickets(&self) -> impl Iterator<Item = Ticket> {
         self.joining.map(|Waiter(ticket)| ticket).into_iter().chain(self.syncing)
     }
 
     /// About its size in the group's record, without the assignment.
-    pub fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         let protocols = self.protocols.iter().map(|one| FIELD_BYTES + one.name.len() + one.metadata.len());
         // The member id repeats one of these.
         let names = self.client_id.len() + self.instance_id.as_ref().map_or(0, String::len);
         MEMBER_BYTES + 2 * names + self.client_host.len() + protocols.sum::<usize>()
     }
 
-    pub fn metadata(&self, protocol: Option<&str>) -> Bytes {
+    pub(super) fn metadata(&self, protocol: Option<&str>) -> Bytes {
         let own = self.protocols.iter().find(|own| Some(own.name.as_str()) == protocol);
         own.map(|own| own.metadata.clone()).unwrap_or_default()
     }
 
     /// Restarts the session timeout. Has no effect while one of the member's calls waits, because it sends nothing then.
-    pub fn renew(&mut self, now: MonoTime) {
+    pub(super) fn renew(&mut self, now: MonoTime) {
         if self.joining.is_none() && self.syncing.is_none() {
             self.deadline = now.plus_ms(u64::try_from(self.session_timeout_ms).unwrap_or(0));
         }
     }
 
-    pub fn wait_to_join(&mut self, now: MonoTime, ticket: Ticket) {
+    pub(super) fn wait_to_join(&mut self, now: MonoTime, ticket: Ticket) {
         self.joining = Some(Waiter(ticket));
         // A new member's client may give up and join again under another id, so such members expire instead of piling up.
         self.deadline = if self.is_new { now.plus_ms(NEW_MEMBER_WAIT_MS) } else { NEVER };

@@ -28,7 +28,7 @@ struct Index {
 }
 
 impl Roster {
-    pub fn insert(&mut self, id: String, member: Member) {
+    pub(super) fn insert(&mut self, id: String, member: Member) {
         self.remove(&id);
         self.index.add(&id, &member);
         self.bytes += member.bytes();
@@ -38,7 +38,7 @@ impl Roster {
         self.members.insert(id, member);
     }
 
-    pub fn remove(&mut self, id: &str) -> Option<Member> {
+    pub(super) fn remove(&mut self, id: &str) -> Option<Member> {
         let member = self.members.remove(id)?;
         self.index.remove(id, &member);
         self.bytes -= member.bytes();
@@ -54,7 +54,7 @@ impl Roster {
     }
 
     /// Changes a member's session state or assignment. For [`Member::update`], remove the member and insert it again.
-    pub fn edit<T>(&mut self, id: &str, edit: impl FnOnce(&mut Member) -> T) -> Option<T> {
+    pub(super) fn edit<T>(&mut self, id: &str, edit: impl FnOnce(&mut Member) -> T) -> Option<T> {
         let member = self.members.get_mut(id)?;
         self.index.remove(id, member);
         let result = edit(member);
@@ -63,7 +63,7 @@ impl Roster {
     }
 
     /// [`Roster::edit`] for every member, in order of id.
-    pub fn edit_all(&mut self, mut edit: impl FnMut(&str, &mut Member)) {
+    pub(super) fn edit_all(&mut self, mut edit: impl FnMut(&str, &mut Member)) {
         self.index = Index::default();
         for (id, member) in &mut self.members {
             edit(id, member);
@@ -72,29 +72,29 @@ impl Roster {
     }
 
     /// The earliest deadline, and its member.
-    pub fn next_expiry(&self) -> Option<&(MonoTime, String)> {
+    pub(super) fn next_expiry(&self) -> Option<&(MonoTime, String)> {
         self.index.deadlines.first()
     }
 
-    pub fn waiting_with(&self, ticket: Ticket) -> Option<String> {
+    pub(super) fn waiting_with(&self, ticket: Ticket) -> Option<String> {
         self.index.tickets.get(&ticket).cloned()
     }
 
-    pub fn joining_count(&self) -> usize {
+    pub(super) fn joining_count(&self) -> usize {
         self.index.joining_count
     }
 
-    pub fn have_all_synced(&self) -> bool {
+    pub(super) fn have_all_synced(&self) -> bool {
         self.index.unsynced_count == 0
     }
 
     /// True for an empty group.
-    pub fn all_offer(&self, protocol: &str) -> bool {
+    pub(super) fn all_offer(&self, protocol: &str) -> bool {
         self.protocols.get(protocol).copied().unwrap_or(0) == self.members.len()
     }
 
     /// The sum of [`Member::bytes`].
-    pub fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 }
@@ -133,19 +133,19 @@ pub(in crate::session) struct PendingIds {
 }
 
 impl PendingIds {
-    pub fn insert(&mut self, id: String, deadline: MonoTime) {
+    pub(crate) fn insert(&mut self, id: String, deadline: MonoTime) {
         self.remove(&id);
         self.by_deadline.insert((deadline, id.clone()));
         self.by_id.insert(id, deadline);
     }
 
     /// Whether the id was pending.
-    pub fn remove(&mut self, id: &str) -> bool {
+    pub(crate) fn remove(&mut self, id: &str) -> bool {
         self.by_id.remove_entry(id).is_some_and(|(id, deadline)| self.by_deadline.remove(&(deadline, id)))
     }
 
     /// Removes the ids whose deadline has passed. Returns whether there were any.
-    pub fn expire(&mut self, now: MonoTime) -> bool {
+    pub(crate) fn expire(&mut self, now: MonoTime) -> bool {
         let before = self.by_id.len();
         while self.next_deadline().is_some_and(|deadline| deadline <= now)
             && let Some((_, id)) = self.by_deadline.pop_first()
@@ -155,11 +155,11 @@ impl PendingIds {
         self.by_id.len() < before
     }
 
-    pub fn next_deadline(&self) -> Option<MonoTime> {
+    pub(crate) fn next_deadline(&self) -> Option<MonoTime> {
         self.by_deadline.first().map(|(deadline, _)| *deadline)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
 }

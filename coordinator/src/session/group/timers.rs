@@ -7,7 +7,7 @@ use crate::session::outages::Outage;
 
 impl Group {
     /// The next time at which [`Group::tick`] has something to do.
-    pub fn next_deadline(&self) -> Option<MonoTime> {
+    pub(crate) fn next_deadline(&self) -> Option<MonoTime> {
         if self.in_flight.is_some() {
             return None;
         }
@@ -22,7 +22,7 @@ impl Group {
         [member, self.disconnects.next_removal(), self.pending.next_deadline(), phase].into_iter().flatten().min()
     }
 
-    pub fn extend_timers(&mut self, outage: Outage) {
+    pub(crate) fn extend_timers(&mut self, outage: Outage) {
         let mut timeout_ms_max = 0;
         self.members.edit_all(|_, member| {
             let timeout_ms = u32::try_from(member.session_timeout_ms).unwrap_or(0);
@@ -41,7 +41,7 @@ impl Group {
     }
 
     /// Expires members and pending ids, and handles the deadlines of the barrier and of SyncGroup.
-    pub fn tick(&mut self, cx: &mut Cx<'_>) {
+    pub(crate) fn tick(&mut self, cx: &mut Cx<'_>) {
         if self.in_flight.is_some() {
             return;
         }

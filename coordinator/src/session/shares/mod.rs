@@ -63,7 +63,7 @@ pub(super) struct Heartbeat {
 }
 
 impl ShareSessions {
-    pub fn restore(state: &State, now: MonoTime) -> ShareSessions {
+    pub(super) fn restore(state: &State, now: MonoTime) -> ShareSessions {
         let mut sessions = ShareSessions { groups: BTreeMap::new(), next_expiry: now };
         sessions.start_missing_timers(state, now);
         sessions
@@ -83,7 +83,7 @@ impl ShareSessions {
         }
     }
 
-    pub fn extend_timers(&mut self, state: &State, outage: Outage) {
+    pub(super) fn extend_timers(&mut self, state: &State, outage: Outage) {
         for (id, group) in &mut self.groups {
             for (member_id, member) in &mut group.members {
                 if let Some(record) = state.shares.group(id).and_then(|stored| stored.members.get(member_id)) {
@@ -93,11 +93,11 @@ impl ShareSessions {
         }
     }
 
-    pub fn next_deadline(&self) -> Option<MonoTime> {
+    pub(super) fn next_deadline(&self) -> Option<MonoTime> {
         (!self.groups.is_empty()).then_some(self.next_expiry)
     }
 
-    pub fn describe(&mut self, machine: &Machine, id: &str) -> DescribedShareGroup {
+    pub(super) fn describe(&mut self, machine: &Machine, id: &str) -> DescribedShareGroup {
         let stored = match shares::find(machine.state(), id) {
             Ok(stored) => stored,
             Err(refused) => return DescribedShareGroup { error: Some(refused), ..Default::default() },
@@ -118,7 +118,7 @@ impl ShareSessions {
     }
 
     /// The members of a paused group that have not confirmed an assignment without the paused partitions.
-    pub fn holders(&mut self, machine: &Machine, id: &str) -> Vec<Who> {
+    pub(super) fn holders(&mut self, machine: &Machine, id: &str) -> Vec<Who> {
         let Some(stored) = machine.state().shares.group(id) else { return Vec::new() };
         if let Some(group) = self.groups.get_mut(id) {
             group.assign(machine, id, stored);
@@ -177,7 +177,13 @@ impl ShareSessions {
     }
 
     /// Responds once the heartbeat's change, if it has one, has come to `outcome`.
-    pub fn respond(&mut self, now: MonoTime, machine: &Machine, heartbeat: Heartbeat, outcome: Outcome) -> Effect {
+    pub(super) fn respond(
+        &mut self,
+        now: MonoTime,
+        machine: &Machine,
+        heartbeat: Heartbeat,
+        outcome: Outcome,
+    ) -> Effect {
         let ticket = heartbeat.ticket;
         let response = match outcome {
             Outcome::Refused(refused) => Err(refused),

@@ -30,7 +30,7 @@ struct Finding {
 }
 
 impl Evidence {
-    pub fn reported(&mut self, now: MonoTime, leader: NodeId, times: &[CopyTime]) {
+    pub(super) fn reported(&mut self, now: MonoTime, leader: NodeId, times: &[CopyTime]) {
         for time in times {
             self.note(now, if time.broker_id == leader.0 { Witness::OwnDisk } else { Witness::Leader(leader) }, *time);
         }
@@ -67,18 +67,18 @@ impl Evidence {
         })
     }
 
-    pub fn expire(&mut self, now: MonoTime) {
+    pub(super) fn expire(&mut self, now: MonoTime) {
         self.0.retain(|_, findings| {
             findings.retain(|_, finding| now.since(finding.reported_at) <= FINDING_LIFETIME);
             !findings.is_empty()
         });
     }
 
-    pub fn forget(&mut self, id: NodeId) {
+    pub(super) fn forget(&mut self, id: NodeId) {
         self.0.remove(&id);
     }
 
-    pub fn brokers(&self) -> impl Iterator<Item = NodeId> {
+    pub(super) fn brokers(&self) -> impl Iterator<Item = NodeId> {
         self.0.keys().copied()
     }
 
@@ -86,7 +86,7 @@ impl Evidence {
     ///
     /// `marked_ms` is the time for which it has a mark. Leaders that have never seen it quick then count while half of that remains.
     /// If `has_marked_peers`, a leader may have compared it with another slow broker, so only a short time counts as normal.
-    pub fn verdict(&self, id: NodeId, marked_ms: Option<u32>, has_marked_peers: bool) -> Option<CopyTime> {
+    pub(super) fn verdict(&self, id: NodeId, marked_ms: Option<u32>, has_marked_peers: bool) -> Option<CopyTime> {
         let (mut accusing, mut clearing_count, mut is_conclusive) = (Vec::new(), 0, marked_ms.is_some());
         for (witness, finding) in self.0.get(&id)? {
             let is_as_marked = marked_ms.is_some_and(|marked_ms| finding.time.median_ms >= marked_ms / 2);

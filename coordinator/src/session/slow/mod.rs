@@ -59,7 +59,7 @@ impl Session {
 }
 
 impl SlowWatch {
-    pub fn restore(state: &State, now: MonoTime) -> SlowWatch {
+    pub(super) fn restore(state: &State, now: MonoTime) -> SlowWatch {
         let slow_at: BTreeMap<NodeId, MonoTime> = slow::marks(state).map(|(id, _)| (id, now)).collect_tree();
         // Which brokers are catching up is unknown, until the first round finds the others in sync.
         let absent = state.brokers().map(|(id, _)| (id, now)).filter(|_| slow_at.is_empty()).collect_tree();
@@ -68,7 +68,7 @@ impl SlowWatch {
     }
 
     /// Keeps only what concerns registered brokers, which bounds its size.
-    pub fn heard(&mut self, now: MonoTime, state: &State, request: &BrokerHeartbeatRequest) {
+    pub(super) fn heard(&mut self, now: MonoTime, state: &State, request: &BrokerHeartbeatRequest) {
         let id = NodeId(request.broker_id);
         if state.broker(id).is_none_or(|stored| stored.epoch != request.broker_epoch) {
             return;
@@ -87,7 +87,7 @@ impl SlowWatch {
     }
 
     /// A change of a broker's standing makes the next round due at once.
-    pub fn settled(&mut self, purpose: &Purpose) {
+    pub(super) fn settled(&mut self, purpose: &Purpose) {
         self.is_proposing &= *purpose != Purpose::SlowMark;
         if matches!(
             purpose,
@@ -98,7 +98,7 @@ impl SlowWatch {
     }
 
     /// Whether a round is due that reads all partitions of a broker.
-    pub fn walks_replicas(&self, now: MonoTime, state: &State) -> bool {
+    pub(super) fn walks_replicas(&self, now: MonoTime, state: &State) -> bool {
         let is_walked = |id: &NodeId| state.is_eligible(*id) && state.replica_count(*id) > QUICK_REPLICAS_MAX;
         now >= self.next_round && self.absent.keys().chain(self.slow_at.keys()).any(is_walked)
     }

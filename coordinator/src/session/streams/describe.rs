@@ -14,7 +14,7 @@ use crate::registry::ok;
 use crate::registry::streams::inputs_of;
 
 impl Group {
-    pub fn describe(&self) -> DescribedStreamsGroup {
+    pub(super) fn describe(&self) -> DescribedStreamsGroup {
         let mut topology = StreamsTopology::clone(&self.topology);
         for subtopology in &mut topology.subtopologies {
             for topic in subtopology.repartition_sources.iter_mut().chain(&mut subtopology.changelogs) {
@@ -49,7 +49,7 @@ impl Group {
     }
 
     /// A report may arrive after another broker has created its topic.
-    pub fn note_creation_failure(&mut self, failure: StreamsCreationFailure) {
+    pub(super) fn note_creation_failure(&mut self, failure: StreamsCreationFailure) {
         if self.layout.is_next_to_create(&failure.topic) {
             let cause = format!("{:.1000}", failure.cause);
             self.creation_failure = Some(StreamsCreationFailure { cause, ..failure });
@@ -66,7 +66,7 @@ impl Group {
 
     /// `None` while the group is over its rate. Every member asks for the partitions of all members after each change, so without
     /// a limit the rebalance of a large group would occupy the coordinator.
-    pub fn paced_endpoints(&mut self, now: MonoTime) -> Option<StreamsEndpoints> {
+    pub(super) fn paced_endpoints(&mut self, now: MonoTime) -> Option<StreamsEndpoints> {
         if self.endpoints_paced_until > now.plus_ms(ENDPOINTS_BURST_MS) {
             return None;
         }

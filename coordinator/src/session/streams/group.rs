@@ -107,15 +107,15 @@ impl WorkingCopy for Group {
 }
 
 impl Group {
-    pub fn settings(&self) -> &StreamsSettings {
+    pub(super) fn settings(&self) -> &StreamsSettings {
         self.header.settings.as_ref().unwrap_or(&NO_SETTINGS)
     }
 
-    pub fn is_assigning(&self) -> bool {
+    pub(super) fn is_assigning(&self) -> bool {
         self.epoch > self.header.assignment_epoch
     }
 
-    pub fn state_name(&self) -> &'static str {
+    pub(super) fn state_name(&self) -> &'static str {
         if self.members.is_empty() {
             "Empty"
         } else if self.layout.problem.is_some() {
@@ -133,7 +133,7 @@ impl Group {
     ///
     /// # Errors
     /// GROUP_MAX_SIZE_REACHED.
-    pub fn check_room(&self, old_id: &str, bytes: usize, member_count_max: u32) -> Result<(), KafkaError> {
+    pub(super) fn check_room(&self, old_id: &str, bytes: usize, member_count_max: u32) -> Result<(), KafkaError> {
         let (id, old) = (&self.id, self.members.get(old_id));
         let bytes = self.profile_bytes - old.map_or(0, |old| profile_bytes(old_id, &old.profile)) + bytes;
         let message = if old.is_none() && self.members.len() >= member_count_max as usize {
@@ -146,7 +146,7 @@ impl Group {
         Err(error(ErrorCode::GroupMaxSizeReached, message))
     }
 
-    pub fn remove(&mut self, id: &str, why: Departure) {
+    pub(super) fn remove(&mut self, id: &str, why: Departure) {
         let Some(mut member) = self.detach(id) else { return };
         member.release_all(&mut self.taken);
         self.raise_epoch(Note::Left(member.who(id), why));
@@ -156,7 +156,7 @@ impl Group {
     }
 
     /// The request must not stop the members of the next start.
-    pub fn end_shutdown_if_done(&mut self) {
+    pub(super) fn end_shutdown_if_done(&mut self) {
         if self.header.shutdown_member_id.is_some()
             && self.members.values().all(|one| one.ownership.epoch == EPOCH_AWAY)
         {
@@ -164,14 +164,14 @@ impl Group {
         }
     }
 
-    pub fn attach(&mut self, id: &str, member: Box<Member>) {
+    pub(super) fn attach(&mut self, id: &str, member: Box<Member>) {
         self.instances.extend(member.profile.instance_id.clone().map(|instance| (instance, id.to_owned())));
         self.profile_bytes += profile_bytes(id, &member.profile);
         self.members.insert(id.to_owned(), member);
         self.mark_changed(id);
     }
 
-    pub fn detach(&mut self, id: &str) -> Option<Box<Member>> {
+    pub(super) fn detach(&mut self, id: &str) -> Option<Box<Member>> {
         let member = self.members.remove(id)?;
         if let Some(instance) = &member.profile.instance_id {
             self.instances.remove(instance);
@@ -184,7 +184,7 @@ impl Group {
         Some(member)
     }
 
-    pub fn mark_changed(&mut self, id: &str) {
+    pub(super) fn mark_changed(&mut self, id: &str) {
         self.is_dirty = true;
         self.changed_members.insert(id.to_owned());
         if self.members.get(id).is_some_and(|member| !member.ownership.is_reconciled()) {
@@ -194,20 +194,20 @@ impl Group {
         }
     }
 
-    pub fn raise_epoch(&mut self, cause: Note) {
+    pub(super) fn raise_epoch(&mut self, cause: Note) {
         self.epoch = self.epoch.saturating_add(1);
         self.is_dirty = true;
         self.notes.extend([cause, Note::Opened]);
     }
 
     /// Members compare this epoch only for equality.
-    pub fn raise_endpoint_epoch(&mut self) {
+    pub(super) fn raise_endpoint_epoch(&mut self) {
         self.header.endpoint_epoch = self.header.endpoint_epoch.checked_add(1).unwrap_or(1);
         self.is_dirty = true;
     }
 
     /// Restarts the member's session, and starts its rebalance timeout if it has tasks to give up.
-    pub fn renew(&mut self, now: MonoTime, id: &str) {
+    pub(super) fn renew(&mut self, now: MonoTime, id: &str) {
         let default_ms = self.settings().session_timeout_ms;
         let Some(member) = self.members.get_mut(id) else { return };
         member.session_deadline = now.plus_ms(member.session_timeout_ms(default_ms).into());
@@ -217,7 +217,7 @@ impl Group {
         self.next_expiry = self.next_expiry.into_iter().chain([member.deadline()]).min();
     }
 
-    pub fn extend_timers(&mut self, outage: Outage) {
+    pub(super) fn extend_timers(&mut self, outage: Outage) {
         let default_ms = self.settings().session_timeout_ms;
         for member in self.members.values_mut() {
             let timeout_ms = member.session_timeout_ms(default_ms);
@@ -229,7 +229,7 @@ impl Group {
     }
 
     /// Runs the timers that are due. Afterwards [`Group::next_deadline`] is in the future.
-    pub fn tick(&mut self, now: MonoTime, machine: &Machine) {
+    pub(super) fn tick(&mut self, now: MonoTime, machine: &Machine) {
         if self.next_expiry.is_some_and(|due| due <= now) {
             self.expire_members(now);
         }
@@ -255,7 +255,7 @@ impl Group {
     }
 
     /// The command that stores everything changed since the last one.
-    pub fn take_change(&mut self) -> ChangeStreamsGroup {
+    pub(super) fn take_change(&mut self) -> ChangeStreamsGroup {
         check!(InvariantId::Group1, self.epoch >= self.stored_epoch);
         self.is_dirty = false;
         self.header.version += 1;

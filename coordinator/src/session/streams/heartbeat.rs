@@ -22,7 +22,7 @@ use crate::session::reconciliation::{EPOCH_AWAY, Report};
 impl Group {
     /// # Errors
     /// The member is unknown, fenced or does not fit. The group is unchanged then.
-    pub fn heartbeat(
+    pub(super) fn heartbeat(
         &mut self,
         now: MonoTime,
         machine: &Machine,

@@ -30,14 +30,14 @@ type Counts<'a> = BTreeMap<&'a str, i32>;
 type Sizing = for<'a> fn(&'a StreamsTopology, &Counts<'a>) -> Counts<'a>;
 
 impl Layout {
-    pub fn of(state: &State, topology: &StreamsTopology) -> Layout {
+    pub(super) fn of(state: &State, topology: &StreamsTopology) -> Layout {
         // Topics that release 0.3.0 created have the counts of the second.
         let sizings: [Sizing; 2] = [in_passes, highest_first];
         Layout::derive(topology, sizings, |name| i32::try_from(state.partition_count_of(state.topic(name)?.id)).ok())
     }
 
     /// Changes whenever the tasks or their partitions do.
-    pub fn hash(&self) -> u64 {
+    pub(super) fn hash(&self) -> u64 {
         let mut hash = StateHash::default();
         for count in self.partition_counts.values().filter(|_| self.problem.is_none()) {
             hash.feed(&count.to_be_bytes());
@@ -45,7 +45,7 @@ impl Layout {
         hash.0
     }
 
-    pub fn is_next_to_create(&self, name: &str) -> bool {
+    pub(super) fn is_next_to_create(&self, name: &str) -> bool {
         self.missing.iter().any(|topic| topic.name == name)
     }
 

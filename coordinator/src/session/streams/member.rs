@@ -53,7 +53,7 @@ pub(super) struct ProcessClaims<'a> {
 }
 
 impl Taken {
-    pub fn for_process<'a>(&'a mut self, process: &'a str) -> ProcessClaims<'a> {
+    pub(super) fn for_process<'a>(&'a mut self, process: &'a str) -> ProcessClaims<'a> {
         ProcessClaims { taken: self, process }
     }
 }
@@ -81,7 +81,7 @@ impl Claims<Replica> for ProcessClaims<'_> {
 }
 
 impl Member {
-    pub fn restore(topology: &StreamsTopology, stored: &StreamsMember) -> Member {
+    pub(super) fn restore(topology: &StreamsTopology, stored: &StreamsMember) -> Member {
         let read = |tasks: &Option<StreamsTasks>| -> BTreeMap<Replica, i32> {
             tasks.iter().flat_map(|tasks| replicas(topology, tasks)).collect_tree()
         };
@@ -99,11 +99,11 @@ impl Member {
         }
     }
 
-    pub fn session_timeout_ms(&self, default_ms: u32) -> u32 {
+    pub(super) fn session_timeout_ms(&self, default_ms: u32) -> u32 {
         self.settings.as_ref().map_or(default_ms, |own| own.session_timeout_ms)
     }
 
-    pub fn to_record(&self, topology: &StreamsTopology) -> StreamsMember {
+    pub(super) fn to_record(&self, topology: &StreamsTopology) -> StreamsMember {
         let with_epochs = |owned: &BTreeMap<Replica, i32>| {
             // Active replicas sort first.
             let (mut tasks, mut epochs) = (to_tasks(topology, owned.keys()), owned.values().copied());
@@ -122,7 +122,7 @@ impl Member {
         }
     }
 
-    pub fn who(&self, id: &str) -> Who {
+    pub(super) fn who(&self, id: &str) -> Who {
         Who {
             member_id: id.to_owned(),
             instance_id: self.profile.instance_id.clone(),
@@ -131,11 +131,11 @@ impl Member {
         }
     }
 
-    pub fn deadline(&self) -> MonoTime {
+    pub(super) fn deadline(&self) -> MonoTime {
         self.ownership.rebalance_deadline.map_or(self.session_deadline, |deadline| deadline.min(self.session_deadline))
     }
 
-    pub fn release_all(&mut self, taken: &mut Taken) {
+    pub(super) fn release_all(&mut self, taken: &mut Taken) {
         self.ownership.release_all(&mut taken.for_process(&self.profile.process_id));
     }
 }

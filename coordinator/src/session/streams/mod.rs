@@ -45,42 +45,42 @@ enum Held {
 }
 
 impl Streams {
-    pub fn restore(state: &State, now: MonoTime) -> Streams {
+    pub(super) fn restore(state: &State, now: MonoTime) -> Streams {
         Streams { copies: WorkingCopies::restore(state, state.streams.ids(), now) }
     }
 
-    pub fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.copies.count()
     }
 
-    pub fn ids_from<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a str> + use<'a> {
+    pub(super) fn ids_from<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a str> + use<'a> {
         self.copies.ids_from(from)
     }
 
-    pub fn extend_timers(&mut self, outage: Outage) {
+    pub(super) fn extend_timers(&mut self, outage: Outage) {
         self.copies.groups_mut().for_each(|group| group.extend_timers(outage));
     }
 
-    pub fn next_deadline(&self) -> Option<MonoTime> {
+    pub(super) fn next_deadline(&self) -> Option<MonoTime> {
         self.copies.next_deadline()
     }
 
     /// `None` unless the group is live.
-    pub fn state_name(&self, id: &str) -> Option<&'static str> {
+    pub(super) fn state_name(&self, id: &str) -> Option<&'static str> {
         Some(self.copies.get(id)?.state_name())
     }
 
     /// The group epoch and the input topics of a group with members.
-    pub fn subscription(&self, id: &str) -> Option<(i32, BTreeSet<&str>)> {
+    pub(super) fn subscription(&self, id: &str) -> Option<(i32, BTreeSet<&str>)> {
         let group = self.copies.get(id).filter(|group| !group.members.is_empty())?;
         Some((group.epoch, group.topology.subtopologies.iter().flat_map(inputs_of).collect()))
     }
 
-    pub fn member_named(&self, id: &str, member_id: &str) -> Option<Who> {
+    pub(super) fn member_named(&self, id: &str, member_id: &str) -> Option<Who> {
         Some(self.copies.get(id)?.members.get(member_id)?.who(member_id))
     }
 
-    pub fn membership(&self, id: &str) -> Option<Membership<'_>> {
+    pub(super) fn membership(&self, id: &str) -> Option<Membership<'_>> {
         let group = self.copies.get(id)?;
         let members = group.members.iter().map(|(id, member)| {
             let tasks = member.ownership.owned().filter(|(role, _)| *role == Role::Active);
@@ -105,18 +105,18 @@ impl Streams {
         })
     }
 
-    pub fn has_members(&self, state: &State, id: &str) -> bool {
+    pub(super) fn has_members(&self, state: &State, id: &str) -> bool {
         self.copies.get(id).map_or_else(|| state.streams.has_members(id), |group| !group.members.is_empty())
     }
 
-    pub fn note_creation_failure(&mut self, id: &str, failure: StreamsCreationFailure) {
+    pub(super) fn note_creation_failure(&mut self, id: &str, failure: StreamsCreationFailure) {
         if let Some(live) = self.copies.live_mut(id) {
             live.group.note_creation_failure(failure);
         }
     }
 
     /// See [`WorkingCopies::refresh`].
-    pub fn refresh(&mut self, now: MonoTime, state: &State, id: &str) {
+    pub(super) fn refresh(&mut self, now: MonoTime, state: &State, id: &str) {
         self.copies.refresh(now, state, id);
     }
 }

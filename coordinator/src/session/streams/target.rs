@@ -23,13 +23,13 @@ struct Input {
 
 impl Group {
     /// Changes within the initial delay or the assignment interval share one run of the assignor (KIP-1263).
-    pub fn next_assignment(&self) -> Option<MonoTime> {
+    pub(super) fn next_assignment(&self) -> Option<MonoTime> {
         let after_last = self.assigned_at.map(|last| last.plus_ms(self.settings().assignment_interval_ms.into()));
         let due = self.initial_deadline.or(after_last).filter(|_| !self.members.is_empty());
         self.is_assigning().then(|| due.unwrap_or(MonoTime::ZERO))
     }
 
-    pub fn assign_if_due(&mut self, now: MonoTime, machine: &Machine) {
+    pub(super) fn assign_if_due(&mut self, now: MonoTime, machine: &Machine) {
         self.notice_topics(machine);
         if self.next_assignment().is_some_and(|due| due <= now) {
             let input = self.input();
@@ -40,7 +40,7 @@ impl Group {
         }
     }
 
-    pub fn notice_topics(&mut self, machine: &Machine) {
+    pub(super) fn notice_topics(&mut self, machine: &Machine) {
         let feed_index = Some(machine.feed_index());
         if self.members.is_empty() || self.checked_feed_index == feed_index {
             return;

@@ -39,12 +39,12 @@ pub(super) fn settings(assigns_classic: bool) -> ConsumerSettings {
 }
 
 impl Eager {
-    pub fn new(assignor: &'static str, assigns_classic: bool) -> Eager {
+    pub(super) fn new(assignor: &'static str, assigns_classic: bool) -> Eager {
         let settings = settings(assigns_classic);
         Eager { id: String::new(), generation: -1, owned: Vec::new(), assignor, instance_id: None, settings }
     }
 
-    pub fn request(&self) -> JoinRequest {
+    pub(super) fn request(&self) -> JoinRequest {
         let mut metadata = vec![0, 0, 0, 0, 0, 2, 0, 1, b't', 0, 1, b'u'];
         metadata.put_i32(-1);
         let names = [self.assignor, "fallback"];
@@ -55,7 +55,7 @@ impl Eager {
     }
 
     /// Joins and syncs. As the leader of a classic group, it must be alone, and takes `t-0`. Returns the code of JoinGroup.
-    pub fn join(&mut self, leader: &mut Leader) -> i32 {
+    pub(super) fn join(&mut self, leader: &mut Leader) -> i32 {
         self.owned.clear();
         let ticket = leader.join(self.request());
         let joined = leader.joined(ticket);
@@ -76,7 +76,7 @@ impl Eager {
         0
     }
 
-    pub fn beat(&self, leader: &mut Leader) -> i32 {
+    pub(super) fn beat(&self, leader: &mut Leader) -> i32 {
         let heartbeat = MemberHeartbeat {
             group_id: GROUP.into(),
             generation_id: self.generation,
@@ -90,7 +90,7 @@ impl Eager {
         response.errors[0].code
     }
 
-    pub fn commit_request(&self, offsets: &[(&str, i32, i64)]) -> GroupCommit {
+    pub(super) fn commit_request(&self, offsets: &[(&str, i32, i64)]) -> GroupCommit {
         let offset = |&(topic, partition, offset): &(&str, i32, i64)| CommitOffset {
             topic: topic.into(),
             partition,
@@ -108,13 +108,13 @@ impl Eager {
     }
 
     /// Before its first join, it commits as an operator does.
-    pub fn commit(&self, leader: &mut Leader, offsets: &[(&str, i32, i64)]) -> Vec<i32> {
+    pub(super) fn commit(&self, leader: &mut Leader, offsets: &[(&str, i32, i64)]) -> Vec<i32> {
         let ticket = leader.call(Call::Commit(CommitRequest { groups: vec![self.commit_request(offsets)] }));
         let Reply::Commit(response) = leader.reply(ticket) else { panic!() };
         response.groups[0].errors.iter().map(|error| error.code).collect()
     }
 
-    pub fn owns(&self, topic: &str, index: i32) -> bool {
+    pub(super) fn owns(&self, topic: &str, index: i32) -> bool {
         self.owned.contains(&(topic.to_owned(), index))
     }
 }

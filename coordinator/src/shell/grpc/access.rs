@@ -22,7 +22,7 @@ use crate::registry::state::State;
 use crate::shell::raft::state_machine::Shared;
 
 /// The peer of a connection to a node that has an identity. A revocation closes the connection, so this stays true.
-pub struct Caller {
+pub(crate) struct Caller {
     pub address: SocketAddr,
     pub is_encrypted: bool,
     /// Without its revoked roles. `None` without a certificate.
@@ -34,28 +34,28 @@ pub struct Caller {
 
 impl Caller {
     /// `None` for plain text, which reaches a handler only where authentication is off or optional.
-    pub fn of<T>(request: &Request<T>) -> Option<&Arc<Caller>> {
+    pub(crate) fn of<T>(request: &Request<T>) -> Option<&Arc<Caller>> {
         request.extensions().get::<Connection>()?.caller().filter(|caller| caller.is_encrypted)
     }
 
-    pub fn roles(&self) -> &[Role] {
+    pub(crate) fn roles(&self) -> &[Role] {
         self.subject.as_ref().map_or(&[], |subject| &subject.roles)
     }
 
-    pub fn is_admin(&self) -> bool {
+    pub(crate) fn is_admin(&self) -> bool {
         self.subject.as_ref().is_some_and(Subject::is_admin)
     }
 
-    pub fn audit(&self, event: &str, detail: &str) {
+    pub(crate) fn audit(&self, event: &str, detail: &str) {
         info!(target: "audit", event, principal = self.principal(), peer = %self.address, listener = "gRPC", detail);
     }
 
-    pub fn audit_denial(&self, cause: &str) {
+    pub(crate) fn audit_denial(&self, cause: &str) {
         self.refusals.log("denied", self.address, self.principal().as_deref(), cause);
     }
 
     /// An audited PERMISSION_DENIED.
-    pub fn deny(&self, message: String) -> Status {
+    pub(crate) fn deny(&self, message: String) -> Status {
         self.audit_denial(&message);
         Status::permission_denied(message)
     }
@@ -113,12 +113,12 @@ pub(super) fn check(request: &http::Request<Body>, shared: &Shared) -> Result<()
 }
 
 /// Denies a request that is made in the name of another broker.
-pub fn require_broker<T>(request: &Request<T>, id: i32) -> Result<(), Status> {
+pub(crate) fn require_broker<T>(request: &Request<T>, id: i32) -> Result<(), Status> {
     require(request, &Role::Broker(id))
 }
 
 /// Denies a request that is made in the name of another coordinator.
-pub fn require_coordinator<T>(request: &Request<T>, id: u64) -> Result<(), Status> {
+pub(crate) fn require_coordinator<T>(request: &Request<T>, id: u64) -> Result<(), Status> {
     require(request, &Role::Coordinator(id))
 }
 

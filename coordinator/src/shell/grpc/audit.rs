@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 #[derive(Default)]
-pub struct Refusals(Mutex<Window>);
+pub(crate) struct Refusals(Mutex<Window>);
 
 #[derive(Default)]
 struct Window {
@@ -19,7 +19,7 @@ struct Window {
 }
 
 impl Refusals {
-    pub fn log(&self, event: &str, peer: SocketAddr, principal: Option<&str>, cause: impl Display) {
+    pub(crate) fn log(&self, event: &str, peer: SocketAddr, principal: Option<&str>, cause: impl Display) {
         if let Some(count) = self.admit() {
             let skipped_count = (count > 0).then_some(count);
             warn!(target: "audit", event, principal, %peer, listener = "gRPC", skipped_count, %cause);
@@ -27,7 +27,7 @@ impl Refusals {
     }
 
     /// A node learns of its removal from this denial, so it is no warning.
-    pub fn log_removed(&self, peer: SocketAddr, principal: Option<&str>, cause: impl Display) {
+    pub(crate) fn log_removed(&self, peer: SocketAddr, principal: Option<&str>, cause: impl Display) {
         if let Some(count) = self.admit() {
             let skipped_count = (count > 0).then_some(count);
             info!(target: "audit", event = "denied", principal, %peer, listener = "gRPC", skipped_count, %cause);

@@ -24,7 +24,7 @@ use crate::session::events::Event;
 use crate::shell::leader::Sessions;
 
 /// An accepted connection. The holders of its [`Connection`] notice when it ends.
-pub struct Tracked {
+pub(crate) struct Tracked {
     stream: TcpStream,
     connection: Connection,
     _ended: DropGuard,
@@ -33,7 +33,7 @@ pub struct Tracked {
 
 /// Attached to every request of the connection.
 #[derive(Clone)]
-pub struct Connection {
+pub(crate) struct Connection {
     ended: CancellationToken,
     caller: Option<Arc<Caller>>,
     peer: Option<SocketAddr>,
@@ -62,7 +62,7 @@ impl Connection {
 
 /// Cheap to clone.
 #[derive(Clone)]
-pub struct Connections {
+pub(crate) struct Connections {
     sessions: Sessions,
     stop: CancellationToken,
     /// The connection that a broker was heard on last.
@@ -70,13 +70,13 @@ pub struct Connections {
 }
 
 impl Connections {
-    pub fn new(sessions: Sessions, stop: CancellationToken) -> Connections {
+    pub(crate) fn new(sessions: Sessions, stop: CancellationToken) -> Connections {
         Connections { sessions, stop, heard: Arc::default() }
     }
 
     /// Records that this broker registration has used `connection`. The sessions are notified when it closes, unless
     /// the broker has used another one since.
-    pub fn heard(&self, registered: BrokerRegistration, connection: Option<&Connection>) {
+    pub(crate) fn heard(&self, registered: BrokerRegistration, connection: Option<&Connection>) {
         let Some(Connection { ended, .. }) = connection else { return };
         let mut heard = self.heard.lock();
         let is_known = |(epoch, known): &(i64, CancellationToken)| *epoch == registered.epoch && same(known, ended);
@@ -109,7 +109,7 @@ fn same(one: &CancellationToken, other: &CancellationToken) -> bool {
 }
 
 impl Tracked {
-    pub fn new(stream: TcpStream) -> Tracked {
+    pub(crate) fn new(stream: TcpStream) -> Tracked {
         let ended = CancellationToken::new();
         let peer = stream.peer_addr().ok().map(canonical);
         let connection = Connection { ended: ended.clone(), caller: None, peer, is_own_user: false };

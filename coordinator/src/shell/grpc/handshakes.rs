@@ -29,7 +29,11 @@ type Accepted = Limited<Connection>;
 #[derive(Default)]
 struct Strangers(Vec<(IpAddr, CancellationToken)>);
 
-pub fn incoming(port: Port, tls: Option<Arc<NodeTls>>, me: Arc<Identity>) -> BoxStream<'static, io::Result<Accepted>> {
+pub(crate) fn incoming(
+    port: Port,
+    tls: Option<Arc<NodeTls>>,
+    me: Arc<Identity>,
+) -> BoxStream<'static, io::Result<Accepted>> {
     let accepted = port.incoming(Arc::clone(&me));
     let Some(tls) = tls else {
         return accepted.and_then(move |stream| accept_plain(stream, Arc::clone(&me))).boxed();

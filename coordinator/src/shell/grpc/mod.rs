@@ -1,14 +1,14 @@
 //! The gRPC services and their connections.
 
-pub mod access;
+pub(crate) mod access;
 mod audit;
-pub mod connections;
-pub mod fair_stream;
+pub(crate) mod connections;
+pub(crate) mod fair_stream;
 mod guards;
-pub mod handshakes;
+pub(crate) mod handshakes;
 mod permissions;
-pub mod port;
+pub(crate) mod port;
 mod private;
-pub mod server;
-pub mod services;
+pub(crate) mod server;
+pub(crate) mod services;
 mod stamped;

@@ -3,10 +3,10 @@
 use thalweg_security::subject::Role;
 
 /// A set of kinds of caller.
-pub type Allowed = u8;
+pub(super) type Allowed = u8;
 
 /// Needs TLS but no certificate; the handler checks a join token.
-pub const TOKEN: Allowed = 1;
+pub(super) const TOKEN: Allowed = 1;
 const BROKER: Allowed = 2;
 const COORDINATOR: Allowed = 4;
 const ADMIN: Allowed = 8;
@@ -57,12 +57,12 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
 ];
 
 /// `path` is `/thalweg.v1.SERVICE/METHOD`.
-pub fn allowed(path: &str) -> Option<Allowed> {
+pub(super) fn allowed(path: &str) -> Option<Allowed> {
     let (service, method) = path.strip_prefix("/thalweg.v1.")?.split_once('/')?;
     TABLE.iter().find(|row| row.0 == service && row.1.contains(&method)).map(|row| row.2)
 }
 
-pub fn includes(allowed: Allowed, role: &Role) -> bool {
+pub(super) fn includes(allowed: Allowed, role: &Role) -> bool {
     let kind = match role {
         Role::Broker(_) => BROKER,
         Role::Coordinator(_) => COORDINATOR,
@@ -71,7 +71,7 @@ pub fn includes(allowed: Allowed, role: &Role) -> bool {
     allowed & kind != 0
 }
 
-pub fn describe(allowed: Allowed) -> String {
+pub(super) fn describe(allowed: Allowed) -> String {
     let names = [(TOKEN, "join token"), (BROKER, "broker"), (COORDINATOR, "coordinator"), (ADMIN, "admin")];
     names.iter().filter(|(kind, _)| allowed & kind != 0).map(|(_, name)| *name).collect::<Vec<_>>().join(" or ")
 }

@@ -14,7 +14,7 @@ use super::connections::{self, Tracked};
 use crate::registry::state::State;
 use crate::shell::raft::identity::Identity;
 
-pub struct Port {
+pub(crate) struct Port {
     listener: TcpListener,
     /// Where it listens once the node has a cluster.
     pub address: SocketAddr,
@@ -24,7 +24,7 @@ pub struct Port {
 impl Port {
     /// # Errors
     /// The address is in use or not ours.
-    pub fn bind(address: SocketAddr, is_private: bool) -> io::Result<Port> {
+    pub(crate) fn bind(address: SocketAddr, is_private: bool) -> io::Result<Port> {
         let listener = net::listen(address)?;
         Ok(Port { address: listener.local_addr()?, listener, is_private })
     }
@@ -36,7 +36,7 @@ impl Port {
     ///
     /// # Errors
     /// As [`Port::bind`].
-    pub fn bind_private(configured: SocketAddr, may_be_recalled: bool) -> io::Result<Port> {
+    pub(crate) fn bind_private(configured: SocketAddr, may_be_recalled: bool) -> io::Result<Port> {
         if configured.ip().is_loopback() {
             return Port::bind(configured, true);
         }
@@ -80,7 +80,7 @@ impl Port {
 
 /// Whether a node other than coordinator `own_id` and its broker has joined. A broker that has lost its disk leaves its earlier
 /// id behind, so brokers count by their addresses.
-pub fn has_other_nodes(state: &State, own_id: u64) -> bool {
+pub(crate) fn has_other_nodes(state: &State, own_id: u64) -> bool {
     let firsts = state.brokers().filter_map(|(_, broker)| broker.endpoints.first());
     BTreeSet::from_iter(firsts.map(|endpoint| (&endpoint.host, endpoint.port))).len() > 1
         || state.coordinators().any(|node| node.id != own_id && !node.removed)

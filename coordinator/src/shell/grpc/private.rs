@@ -39,6 +39,6 @@ pub(super) fn refusal(request: &http::Request<Body>, me: &Identity, refusals: &R
     ))
 }
 
-pub fn takes_no_nodes() -> String {
+pub(super) fn takes_no_nodes() -> String {
     format!("the cluster's only node has logins and no node identity, so it takes no other nodes. {NODE_CHOICE}")
 }

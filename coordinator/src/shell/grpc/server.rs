@@ -46,7 +46,7 @@ use super::services::recovery::RecoveryService;
 use super::stamped::Stamped;
 use super::{fair_stream, handshakes};
 
-pub async fn serve(
+pub(crate) async fn serve(
     port: Port,
     tls: Option<Arc<NodeTls>>,
     services: Services,

@@ -11,7 +11,7 @@ use tonic::codegen::{Service, http};
 use crate::registry::stamps::Standing;
 
 #[derive(Clone)]
-pub struct Stamped<S>(pub S);
+pub(super) struct Stamped<S>(pub S);
 
 impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for Stamped<S> {
     type Response = S::Response;

@@ -16,7 +16,7 @@ pub(super) struct GroupLog {
 }
 
 impl GroupLog {
-    pub fn write(&mut self, now: MonoTime, session: &Session) {
+    pub(super) fn write(&mut self, now: MonoTime, session: &Session) {
         if now.since(self.period_start) >= PERIOD {
             if self.event_count > LINES_MAX {
                 info!(count = self.event_count - LINES_MAX, "further group events were not logged");

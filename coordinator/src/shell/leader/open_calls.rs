@@ -20,16 +20,16 @@ pub(super) struct OpenCalls {
 }
 
 impl OpenCalls {
-    pub fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.replies.len()
     }
 
-    pub fn remove(&mut self, ticket: Ticket) -> Option<oneshot::Sender<Answer>> {
+    pub(super) fn remove(&mut self, ticket: Ticket) -> Option<oneshot::Sender<Answer>> {
         self.replies.remove(&ticket).map(|(_, reply)| reply)
     }
 
     /// Turns a call into events for the session, unless its stamp is refused.
-    pub fn open(&mut self, asked: Asked, standing_of: impl Fn(Stamp) -> Standing, events: &mut Vec<Event>) {
+    pub(super) fn open(&mut self, asked: Asked, standing_of: impl Fn(Stamp) -> Standing, events: &mut Vec<Event>) {
         let Asked { ticket, call, stamp, reply } = asked;
         if let Some(stamp) = stamp {
             let standing = standing_of(stamp);
@@ -53,7 +53,7 @@ impl OpenCalls {
     }
 
     /// Withdraws the calls whose broker was fenced while they waited. That precedes `events`, which could let them go on.
-    pub fn withdraw_outdated(&mut self, standing_of: impl Fn(Stamp) -> Standing, events: &mut Vec<Event>) {
+    pub(super) fn withdraw_outdated(&mut self, standing_of: impl Fn(Stamp) -> Standing, events: &mut Vec<Event>) {
         let count = self.stamps.len();
         self.stamps.retain(|stamp| standing_of(*stamp).admits(*stamp));
         if self.stamps.len() == count {

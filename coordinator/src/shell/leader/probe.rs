@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 /// Whether the listener refuses connections. No other failure shows that the process has ended.
-pub async fn is_refused(endpoint: &Endpoint) -> bool {
+pub(super) async fn is_refused(endpoint: &Endpoint) -> bool {
     let Ok(port) = u16::try_from(endpoint.port) else { return false };
     let outcome = timeout(TIMEOUT, connect_twice(&endpoint.host, port)).await;
     matches!(outcome, Ok(Err(cause)) if cause.kind() == ErrorKind::ConnectionRefused)

@@ -38,10 +38,11 @@ use crate::shell::raft::proposer::Raft;
 use crate::shell::raft::types::CoordinatorNode;
 use view::{Answers, Known, Step, View, addresses_to_ask, drop_strangers, known};
 
-pub use peer::{CoordinatorPeer, peer_list};
+pub use peer::CoordinatorPeer;
+pub(crate) use peer::peer_list;
 
 /// Founds or joins the cluster, and then checks that the node stays a member.
-pub struct Formation {
+pub(crate) struct Formation {
     pub me: Arc<Identity>,
     /// How the others reach this node, as of the start.
     pub address: String,
@@ -56,7 +57,7 @@ pub struct Formation {
 
 impl Formation {
     /// Runs until the node stops, or fails with the reason why it cannot be a member.
-    pub async fn run(self) {
+    pub(crate) async fn run(self) {
         let stop = self.stop.clone();
         tokio::select! {
             biased;
@@ -85,7 +86,7 @@ impl Formation {
     ///
     /// # Errors
     /// Raft has stopped, or the store failed.
-    pub async fn stand_alone(&self) -> Result<bool, String> {
+    pub(crate) async fn stand_alone(&self) -> Result<bool, String> {
         let describe = |cause: &dyn fmt::Display| cause.to_string();
         if !self.raft.is_initialized().await.map_err(|cause| describe(&cause))? {
             let is_alone = self.is_lone_founder().await?;

@@ -15,7 +15,7 @@ use crate::registry::features::command;
 use crate::registry::revocations;
 
 /// Runs until it is dropped.
-pub async fn run(members: Members, tls: Arc<NodeTls>) {
+pub(crate) async fn run(members: Members, tls: Arc<NodeTls>) {
     loop {
         sleep(INTERVAL).await;
         let removed = {

@@ -27,7 +27,7 @@ use crate::shell::raft::types::{CoordinatorNode, Membership, TypeConfig};
 
 /// Cheap to clone.
 #[derive(Clone)]
-pub struct Members {
+pub(crate) struct Members {
     pub me: Arc<Identity>,
     pub raft: Raft,
     pub batcher: Batcher,
@@ -43,7 +43,7 @@ pub struct Members {
 
 /// Why a change of the members failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
-pub enum MembersError {
+pub(crate) enum MembersError {
     /// The caller gets this error.
     #[error("{}", .0.message)]
     Refused(KafkaError),
@@ -63,7 +63,7 @@ impl Members {
     /// # Errors
     /// The node does not answer, has another identity, or does not catch up in time. In the last case it stays a
     /// learner. The call can be repeated.
-    pub async fn add(&self, id: u64, address: String) -> Result<(), MembersError> {
+    pub(crate) async fn add(&self, id: u64, address: String) -> Result<(), MembersError> {
         self.learn(id, address).await?;
         if self.membership().voter_ids().any(|voter| voter == id) {
             return Ok(());
@@ -80,7 +80,11 @@ impl Members {
     /// # Errors
     /// As for [`Members::add`] and [`Members::remove`], with the node that caused the error, if any. The voters are
     /// then unchanged.
-    pub async fn replace(&self, add: BTreeMap<u64, String>, drop: &[u64]) -> Result<(), (Option<u64>, MembersError)> {
+    pub(crate) async fn replace(
+        &self,
+        add: BTreeMap<u64, String>,
+        drop: &[u64],
+    ) -> Result<(), (Option<u64>, MembersError)> {
         let ids: BTreeSet<u64> = add.keys().copied().collect_tree();
         for (id, address) in add {
             self.learn(id, address).await.map_err(|cause| (Some(id), cause))?;
@@ -107,7 +111,7 @@ impl Members {
     }
 
     /// The entry of a joint consensus of the old and the new voters that is not finished yet.
-    pub fn unfinished(&self) -> Option<u64> {
+    pub(crate) fn unfinished(&self) -> Option<u64> {
         let metrics = self.raft.server_metrics();
         let now = metrics.borrow_watched();
         let is_joint = now.membership_config.membership().get_joint_config().len() > 1;
@@ -118,7 +122,7 @@ impl Members {
     ///
     /// # Errors
     /// The change cannot be committed now, or another one is in progress.
-    pub async fn finish(&self) -> Result<(), MembersError> {
+    pub(crate) async fn finish(&self) -> Result<(), MembersError> {
         self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await
     }
 
@@ -217,7 +221,7 @@ impl Members {
     ///
     /// # Errors
     /// As for [`Members::add`].
-    pub async fn take_offer(&self, id: u64, address: String) -> Result<(), MembersError> {
+    pub(crate) async fn take_offer(&self, id: u64, address: String) -> Result<(), MembersError> {
         let node = self.identified(id, address).await?;
         self.admit(id, &node).await?;
         let recorded = self.shared.machine().state().coordinator(id).cloned();
@@ -243,7 +247,7 @@ impl Members {
     ///
     /// # Errors
     /// There is no such node, or it is the last voter.
-    pub async fn remove(&self, id: u64) -> Result<(), MembersError> {
+    pub(crate) async fn remove(&self, id: u64) -> Result<(), MembersError> {
         let membership = self.membership();
         let is_known = || self.shared.machine().state().coordinator(id).is_some_and(|node| !node.removed);
         if membership.get_node(&id).is_none() && is_known() {
@@ -269,7 +273,7 @@ impl Members {
     ///
     /// # Errors
     /// The voters are changing, there is no such voter, or it did not take over in time; then this node stands for election again.
-    pub async fn transfer_leader(&self, to: Option<u64>) -> Result<u64, MembersError> {
+    pub(crate) async fn transfer_leader(&self, to: Option<u64>) -> Result<u64, MembersError> {
         let me = self.me.node_id;
         // A transfer would interrupt the change, and the old voters stay necessary until it is finished. A leader that stops
         // names no successor and cannot wait.
@@ -308,17 +312,17 @@ impl Members {
 
     /// Whether this node has begun a transfer of its leadership of `term`. The voters may then elect the target at any
     /// time.
-    pub fn has_handed_over(&self, term: u64) -> bool {
+    pub(crate) fn has_handed_over(&self, term: u64) -> bool {
         self.handed_over.load(Ordering::SeqCst) == term
     }
 
     /// The level of thalweg.version that this node has applied.
-    pub fn level(&self) -> u32 {
+    pub(crate) fn level(&self) -> u32 {
         self.shared.machine().state().feature_level(features::VERSION)
     }
 
     /// Asks each coordinator for the levels that it supports; sorted by id.
-    pub async fn describe_levels(&self) -> Vec<NodeLevels> {
+    pub(crate) async fn describe_levels(&self) -> Vec<NodeLevels> {
         let membership = self.membership();
         let asked = membership.nodes().map(|(id, node)| async {
             let mut levels = NodeLevels { coordinator: true, id: *id, ..NodeLevels::default() };
@@ -341,7 +345,7 @@ impl Members {
         futures_util::future::join_all(asked).await
     }
 
-    pub fn membership(&self) -> Membership {
+    pub(crate) fn membership(&self) -> Membership {
         self.raft.server_metrics().borrow_watched().membership_config.membership().clone()
     }
 

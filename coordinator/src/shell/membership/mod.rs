@@ -1,16 +1,16 @@
 //! Forming the Raft group and changing its members.
 
-pub mod contact;
+pub(crate) mod contact;
 pub(crate) mod drains;
-pub mod expiry;
-pub mod formation;
-pub mod lockout;
-pub mod members;
+pub(crate) mod expiry;
+pub(crate) mod formation;
+pub(crate) mod lockout;
+pub(crate) mod members;
 pub(crate) mod reachability;
-pub mod rebalancing;
-pub mod recall;
+pub(crate) mod rebalancing;
+pub(crate) mod recall;
 pub(crate) mod removal;
-pub mod retirement;
-pub mod store_monitor;
-pub mod vote_guard;
-pub mod voter_manager;
+pub(crate) mod retirement;
+pub(crate) mod store_monitor;
+pub(crate) mod vote_guard;
+pub(crate) mod voter_manager;

@@ -16,7 +16,7 @@ use crate::shell::raft::callers::Recall;
 
 /// Runs until it is dropped. `joined_with` are the coordinators that the cluster once named to this node: a recovery removes
 /// them from the membership, and they are expected back.
-pub async fn run(members: Members, own_address: String, joined_with: Vec<CoordinatorPeer>) {
+pub(crate) async fn run(members: Members, own_address: String, joined_with: Vec<CoordinatorPeer>) {
     let (mut calls, mut called) = (FuturesUnordered::new(), BTreeSet::new());
     let mut rounds = interval(CALL_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);

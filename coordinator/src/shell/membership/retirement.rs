@@ -15,7 +15,7 @@ use crate::planner::retirement::{Step, next_steps};
 use crate::shell::raft::blocking::blocking_if;
 
 /// Never returns; dropped when the leadership ends.
-pub async fn run(members: &Members) {
+pub(crate) async fn run(members: &Members) {
     let mut last = (Vec::new(), Instant::now());
     let (coordinators, brokers) = (Lasting::new(), Lasting::new());
     loop {

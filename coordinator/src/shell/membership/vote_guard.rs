@@ -34,7 +34,7 @@ pub(crate) struct VoteGuard {
 
 impl VoteGuard {
     /// Returns only after it has failed the node for an outdated store.
-    pub async fn run(self) {
+    pub(crate) async fn run(self) {
         // Raft's first metrics are empty, and an empty membership would pass for new data.
         let has_log = self.me.positions.log_end().is_some();
         while has_log && describe(&self.raft, &self.me).membership_id.is_none() {

@@ -16,7 +16,7 @@ use super::members::Members;
 use crate::planner::coordinators::{Racks, Situation, Voter};
 use crate::registry::configs::COORDINATORS;
 
-pub struct Staffing {
+pub(crate) struct Staffing {
     me: u64,
     members: Members,
     /// A voter that is silent for this long counts as permanently lost.
@@ -24,12 +24,12 @@ pub struct Staffing {
 }
 
 impl Staffing {
-    pub fn new(me: u64, members: Members, gone_after_ms: u64) -> Staffing {
+    pub(crate) fn new(me: u64, members: Members, gone_after_ms: u64) -> Staffing {
         Staffing { me, members, gone_after_ms }
     }
 
     /// Never returns; dropped when the leadership ends.
-    pub async fn run(&self) {
+    pub(crate) async fn run(&self) {
         let failures = Lasting::new();
         // Voters that do not answer, and since when.
         let mut silent: BTreeMap<u64, Instant> = BTreeMap::new();

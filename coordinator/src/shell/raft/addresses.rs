@@ -40,7 +40,12 @@ pub(crate) struct Own {
 
 impl Own {
     /// `recorded` is this node's address in the membership. It stays while the machine has it; other members have verified it.
-    pub fn new(guess: String, mut candidates: Vec<SocketAddr>, recorded: Option<&str>, has_members: bool) -> Own {
+    pub(crate) fn new(
+        guess: String,
+        mut candidates: Vec<SocketAddr>,
+        recorded: Option<&str>,
+        has_members: bool,
+    ) -> Own {
         let kept = recorded.filter(|address| address.parse().is_ok_and(|address| candidates.contains(&address)));
         if kept.is_some() && has_members {
             candidates.clear();
@@ -74,14 +79,14 @@ pub(crate) struct Introduction {
 }
 
 impl Introduction {
-    pub fn write(&self, headers: &mut MetadataMap) {
+    pub(crate) fn write(&self, headers: &mut MetadataMap) {
         let Introduction { cluster_id, id, recovery_index, address, called } = self;
         if let Ok(value) = format!("{} {id} {recovery_index} {address} {called}", cluster_id.to_base64()).parse() {
             headers.insert(INTRODUCTION, value);
         }
     }
 
-    pub fn read(headers: &MetadataMap) -> Option<Introduction> {
+    pub(crate) fn read(headers: &MetadataMap) -> Option<Introduction> {
         let mut words = headers.get(INTRODUCTION)?.to_str().ok()?.split(' ');
         Some(Introduction {
             cluster_id: TopicId::from_base64(words.next()?)?,
@@ -94,18 +99,18 @@ impl Introduction {
 }
 
 impl Addresses {
-    pub fn set_own(&self, own: Own) {
+    pub(crate) fn set_own(&self, own: Own) {
         *self.own.lock() = own;
     }
 
     /// This node's address now; `initial` if none was set.
-    pub fn own_or(&self, initial: &str) -> String {
+    pub(crate) fn own_or(&self, initial: &str) -> String {
         let own = self.own.lock();
         if own.address.is_empty() { initial.to_owned() } else { own.address.clone() }
     }
 
     /// Another coordinator of this cluster has called. The response tells it which coordinators this node has found.
-    pub fn introduced(&self, caller: Introduction, recovery_index: u64, response: &mut MetadataMap) {
+    pub(crate) fn introduced(&self, caller: Introduction, recovery_index: u64, response: &mut MetadataMap) {
         self.own.lock().called_at(&caller.called);
         // Else: 1. an operator rehearses a recovery on a copy of member 3; 2. the copy calls its old peers while member 3 is down;
         // 3. they take it for member 3, and their own stores for outdated.
@@ -121,7 +126,7 @@ impl Addresses {
     }
 
     /// Another coordinator of this cluster has answered at `address`.
-    pub async fn answered(&self, address: &str, node: &IdentifyResponse, headers: &MetadataMap) {
+    pub(crate) async fn answered(&self, address: &str, node: &IdentifyResponse, headers: &MetadataMap) {
         let members = node.membership.iter().flat_map(|membership| &membership.nodes);
         self.note(members.map(|member| (member.id, member.address.clone())));
         // An earlier release does not say at which address it reaches this node, so that address must stay.
@@ -139,17 +144,17 @@ impl Addresses {
     }
 
     /// The hints since the last call, and the result of the last search.
-    pub fn take_hints(&self) -> BTreeSet<Hint> {
+    pub(crate) fn take_hints(&self) -> BTreeSet<Hint> {
         let mut hints = std::mem::take(&mut *self.hints.lock());
         hints.extend(self.found());
         hints
     }
 
-    pub fn found(&self) -> BTreeSet<Hint> {
+    pub(crate) fn found(&self) -> BTreeSet<Hint> {
         self.found.lock().clone()
     }
 
-    pub fn set_found(&self, found: BTreeSet<Hint>) {
+    pub(crate) fn set_found(&self, found: BTreeSet<Hint>) {
         *self.found.lock() = found;
     }
 

@@ -13,14 +13,14 @@ use super::types::TypeConfig;
 /// the next entry would wait for the second.
 ///
 /// The last request is always sent, because the leader may need its response.
-pub struct Appends<S> {
+pub(crate) struct Appends<S> {
     requests: S,
     held: Option<AppendEntriesRequest<TypeConfig>>,
     has_ended: bool,
 }
 
 impl<S> Appends<S> {
-    pub fn new(requests: S) -> Appends<S> {
+    pub(crate) fn new(requests: S) -> Appends<S> {
         Appends { requests, held: None, has_ended: false }
     }
 }

@@ -46,22 +46,22 @@ pub struct Recall {
 }
 
 impl Callers {
-    pub fn listen(&self) {
+    pub(crate) fn listen(&self) {
         self.founding.send_replace(Founding::Listening);
     }
 
     /// Whether this node is a founder that has not founded its cluster.
-    pub fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         *self.founding.borrow() != Founding::Off
     }
 
     /// Has no effect on a node that has a cluster.
-    pub fn note(&self, caller: Caller) {
+    pub(crate) fn note(&self, caller: Caller) {
         self.leave_listening(Founding::Held(caller));
     }
 
     /// Returns after `wait` if no cluster has called by then, and otherwise never. `is_private`: the node's gRPC port is.
-    pub async fn until_free_to_found(&self, wait: Duration, is_private: bool) {
+    pub(crate) async fn until_free_to_found(&self, wait: Duration, is_private: bool) {
         // In steps, so that a pause of this process, in which it hears no call, does not use up the time.
         let mut remaining = wait;
         while !remaining.is_zero() && *self.founding.borrow() == Founding::Listening {

@@ -12,23 +12,23 @@ use thalweg_proto::v1::log_entry::Payload;
 
 use super::types::{Commands, CoordinatorNode, Entry, LogId, Membership, StoredMembership, Vote};
 
-pub fn log_id_to(id: &LogId) -> v1::LogId {
+pub(crate) fn log_id_to(id: &LogId) -> v1::LogId {
     v1::LogId { term: id.leader_id.term, node_id: id.leader_id.node_id, index: id.index }
 }
 
-pub fn log_id_from(id: &v1::LogId) -> LogId {
+pub(crate) fn log_id_from(id: &v1::LogId) -> LogId {
     LogId::new(leader_id(id.term, id.node_id), id.index)
 }
 
-pub fn vote_to(vote: &Vote) -> v1::Vote {
+pub(crate) fn vote_to(vote: &Vote) -> v1::Vote {
     v1::Vote { term: vote.leader_id.term, node_id: vote.leader_id.node_id, committed: vote.committed }
 }
 
-pub fn vote_from(vote: &v1::Vote) -> Vote {
+pub(crate) fn vote_from(vote: &v1::Vote) -> Vote {
     Vote { leader_id: leader_id(vote.term, vote.node_id), committed: vote.committed }
 }
 
-pub fn membership_to(membership: &Membership) -> v1::Membership {
+pub(crate) fn membership_to(membership: &Membership) -> v1::Membership {
     let configs = membership.get_joint_config().iter();
     v1::Membership {
         configs: configs.map(|voters| v1::VoterSet { ids: voters.iter().copied().collect() }).collect(),
@@ -46,7 +46,7 @@ fn node_from(node: &v1::RaftNode) -> CoordinatorNode {
 
 /// # Errors
 /// A voter without a node: the bytes are damaged or not ours.
-pub fn membership_from(membership: &v1::Membership) -> io::Result<Membership> {
+pub(crate) fn membership_from(membership: &v1::Membership) -> io::Result<Membership> {
     if membership.configs.is_empty() {
         return Ok(Membership::default());
     }
@@ -57,7 +57,7 @@ pub fn membership_from(membership: &v1::Membership) -> io::Result<Membership> {
     Membership::new(configs, nodes).map_err(|cause| invalid(format!("a stored membership is not valid: {cause}")))
 }
 
-pub fn entry_to(entry: &Entry) -> v1::LogEntry {
+pub(crate) fn entry_to(entry: &Entry) -> v1::LogEntry {
     let payload = match &entry.payload {
         EntryPayload::Blank => None,
         EntryPayload::Normal(commands) => Some(Payload::Commands(commands.bytes().clone())),
@@ -68,7 +68,7 @@ pub fn entry_to(entry: &Entry) -> v1::LogEntry {
 
 /// # Errors
 /// The bytes are damaged or not ours.
-pub fn entry_from(entry: v1::LogEntry) -> io::Result<Entry> {
+pub(crate) fn entry_from(entry: v1::LogEntry) -> io::Result<Entry> {
     let id = entry.id.ok_or_else(|| invalid("a log entry has no id"))?;
     let payload = match entry.payload {
         None => EntryPayload::Blank,
@@ -83,14 +83,14 @@ pub fn entry_from(entry: v1::LogEntry) -> io::Result<Entry> {
     Ok(Entry { log_id: log_id_from(&id), payload })
 }
 
-pub fn stored_membership_from(applied: &v1::Applied) -> io::Result<StoredMembership> {
+pub(crate) fn stored_membership_from(applied: &v1::Applied) -> io::Result<StoredMembership> {
     let membership = applied.membership.as_ref().map(membership_from).transpose()?.unwrap_or_default();
     Ok(StoredMembership::new(applied.membership_id.as_ref().map(log_id_from), membership))
 }
 
 /// # Errors
 /// The bytes are damaged or not ours.
-pub fn decode<M: Message + Default>(bytes: &[u8], what: &str) -> io::Result<M> {
+pub(crate) fn decode<M: Message + Default>(bytes: &[u8], what: &str) -> io::Result<M> {
     M::decode(bytes).map_err(|cause| unreadable(what, &cause))
 }
 
@@ -103,7 +103,7 @@ fn unreadable(what: &str, cause: &DecodeError) -> io::Error {
     invalid(format!("{what} in the coordinator's store cannot be read: {cause}"))
 }
 
-pub fn invalid(message: impl Into<String>) -> io::Error {
+pub(crate) fn invalid(message: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message.into())
 }
 

@@ -14,15 +14,15 @@ use tokio::time::Instant;
 pub(crate) struct DiskReports(Mutex<BTreeMap<NodeId, (Instant, DiskReport)>>);
 
 impl DiskReports {
-    pub fn insert(&self, report: DiskReport) {
+    pub(crate) fn insert(&self, report: DiskReport) {
         self.lock().insert(NodeId(report.broker_id), (Instant::now(), report));
     }
 
-    pub fn expire(&self) {
+    pub(crate) fn expire(&self) {
         self.lock().retain(|_, (at, _)| at.elapsed() < REPORT_AGE_MAX);
     }
 
-    pub fn current(&self) -> BTreeMap<NodeId, DiskReport> {
+    pub(crate) fn current(&self) -> BTreeMap<NodeId, DiskReport> {
         self.expire();
         self.lock().iter().map(|(id, (_, report))| (*id, report.clone())).collect_tree()
     }

@@ -11,7 +11,7 @@ use super::types::Entry;
 
 /// Consecutive entries of the log, in their written form.
 #[derive(Default)]
-pub struct Recent {
+pub(crate) struct Recent {
     entries: VecDeque<Entry>,
     /// Of all of them, by `bytes_of`.
     bytes: usize,
@@ -19,7 +19,7 @@ pub struct Recent {
 
 impl Recent {
     /// Adds an entry that was written after the cached ones.
-    pub fn push(&mut self, entry: Entry) {
+    pub(crate) fn push(&mut self, entry: Entry) {
         if self.entries.back().is_some_and(|last| last.log_id.index + 1 != entry.log_id.index) {
             self.clear();
         }
@@ -32,7 +32,7 @@ impl Recent {
 
     /// The entries from `from` on up to `to` or up to about `bytes_max`, whichever comes first; `None` if they are not all
     /// here.
-    pub fn read(&self, from: u64, to: Bound<u64>, bytes_max: usize) -> Option<Vec<Entry>> {
+    pub(crate) fn read(&self, from: u64, to: Bound<u64>, bytes_max: usize) -> Option<Vec<Entry>> {
         let first = self.entries.front()?.log_id.index;
         let end = match to {
             Bound::Included(last) => last.checked_add(1)?,
@@ -53,7 +53,7 @@ impl Recent {
         Some(self.entries.range(range).take_while(fits).cloned().collect())
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         *self = Recent::default();
     }
 }

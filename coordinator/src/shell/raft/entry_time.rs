@@ -18,7 +18,7 @@ pub(super) enum EntryTime {
 }
 
 impl EntryTime {
-    pub fn of(command: Option<&Command>) -> EntryTime {
+    pub(super) fn of(command: Option<&Command>) -> EntryTime {
         let Some(kind) = command.and_then(|command| command.kind.as_ref()) else { return EntryTime::Latest };
         let expires = match kind {
             Kind::CreateToken(_) => return EntryTime::EarliestIfKnown,
@@ -83,7 +83,7 @@ impl EntryTime {
         if expires { EntryTime::Earliest } else { EntryTime::Latest }
     }
 
-    pub fn within(self, bounds: TimeBounds) -> Timestamp {
+    pub(super) fn within(self, bounds: TimeBounds) -> Timestamp {
         match self {
             EntryTime::EarliestIfKnown if bounds.earliest == Timestamp(0) => bounds.latest,
             EntryTime::Earliest | EntryTime::EarliestIfKnown => bounds.earliest,

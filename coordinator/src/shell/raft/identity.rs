@@ -25,7 +25,7 @@ use super::types::{CoordinatorNode, LogId, Membership};
 use crate::error::CoordinatorError;
 use crate::store::{Batch, KvStore, Space};
 
-pub struct Identity {
+pub(crate) struct Identity {
     pub node_id: u64,
     /// 16 bytes.
     pub identity: Bytes,
@@ -84,26 +84,26 @@ pub(crate) struct Positions {
 }
 
 impl Positions {
-    pub fn log_end(&self) -> Option<LogId> {
+    pub(crate) fn log_end(&self) -> Option<LogId> {
         *self.log_end.lock()
     }
 
-    pub fn set_log_end(&self, end: Option<LogId>) {
+    pub(crate) fn set_log_end(&self, end: Option<LogId>) {
         *self.log_end.lock() = end;
     }
 
-    pub fn recovery_index(&self) -> u64 {
+    pub(crate) fn recovery_index(&self) -> u64 {
         self.recovery_index.load(Ordering::SeqCst)
     }
 
-    pub fn set_recovery_index(&self, index: u64) {
+    pub(crate) fn set_recovery_index(&self, index: u64) {
         self.recovery_index.store(index, Ordering::SeqCst);
     }
 }
 
 /// Why a call from another coordinator is not answered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub(crate) enum Refusal {
     #[error("the call does not say who asks whom")]
     Anonymous,
     #[error(
@@ -134,7 +134,7 @@ impl Identity {
     ///
     /// # Errors
     /// The store is another node's, or failed.
-    pub fn claim(store: Arc<dyn KvStore>, node_id: u64) -> Result<Identity, CoordinatorError> {
+    pub(crate) fn claim(store: Arc<dyn KvStore>, node_id: u64) -> Result<Identity, CoordinatorError> {
         let value = |key| store.value(Space::Meta, key).map_err(CoordinatorError::Store);
         let number = |bytes: Vec<u8>| <[u8; 8]>::try_from(bytes.as_slice()).map(u64::from_be_bytes).unwrap_or(u64::MAX);
         if let Some(stored) = value(NODE_ID)?.map(number)
@@ -182,7 +182,7 @@ impl Identity {
     }
 
     /// 16 bytes; `None` until the node founds a cluster or is called by one.
-    pub fn cluster(&self) -> Option<Bytes> {
+    pub(crate) fn cluster(&self) -> Option<Bytes> {
         self.cluster_id().map(|id| Bytes::copy_from_slice(&id.0))
     }
 
@@ -198,7 +198,7 @@ impl Identity {
     ///
     /// # Errors
     /// It belongs to another one, or the store failed.
-    pub fn bind(&self, cluster: &Bytes) -> Result<(), Refusal> {
+    pub(crate) fn bind(&self, cluster: &Bytes) -> Result<(), Refusal> {
         let known = match self.cluster() {
             Some(known) => known,
             None if cluster.len() != 16 => return Err(Refusal::Anonymous),
@@ -225,14 +225,14 @@ impl Identity {
     ///
     /// # Errors
     /// The registries are another cluster's, or their id is damaged.
-    pub fn bind_to(&self, cluster_id: &str) -> io::Result<()> {
+    pub(crate) fn bind_to(&self, cluster_id: &str) -> io::Result<()> {
         let TopicId(bytes) = TopicId::from_base64(cluster_id)
             .ok_or_else(|| codec::invalid(format!("the stored cluster id '{cluster_id}' is damaged")))?;
         self.bind(&Bytes::copy_from_slice(&bytes)).map_err(|cause| codec::invalid(cause.to_string()))
     }
 
     /// The sender and the receiver, as a call to another coordinator names them.
-    pub fn parties(&self, to: u64, node: &CoordinatorNode) -> RaftParties {
+    pub(crate) fn parties(&self, to: u64, node: &CoordinatorNode) -> RaftParties {
         RaftParties {
             cluster_id: self.cluster().unwrap_or_default(),
             from: self.node_id,
@@ -250,7 +250,7 @@ impl Identity {
     ///
     /// # Errors
     /// See [`Refusal`].
-    pub fn admit(&self, parties: Option<&RaftParties>, sender: Option<&CoordinatorNode>) -> Result<(), Refusal> {
+    pub(crate) fn admit(&self, parties: Option<&RaftParties>, sender: Option<&CoordinatorNode>) -> Result<(), Refusal> {
         let parties = parties.ok_or(Refusal::Anonymous)?;
         if let Some(cluster) = cluster_id(&parties.cluster_id).filter(|id| Some(*id) != self.cluster_id()) {
             self.callers.note(Caller::Cluster(cluster));
@@ -326,7 +326,7 @@ impl Identity {
     }
 
     /// The node cannot go on, for this reason.
-    pub fn fail(&self, reason: String) {
+    pub(crate) fn fail(&self, reason: String) {
         self.failure.send_if_modified(|failure| {
             let is_first = failure.is_none();
             if is_first {
@@ -337,7 +337,7 @@ impl Identity {
     }
 
     /// Returns when the node cannot go on, and why.
-    pub async fn failed(&self) -> String {
+    pub(crate) async fn failed(&self) -> String {
         let mut failure = self.failure.subscribe();
         match failure.wait_for(Option::is_some).await.as_deref() {
             Ok(Some(reason)) => reason.clone(),

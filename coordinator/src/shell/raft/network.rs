@@ -45,7 +45,7 @@ use crate::timing::{RaftTiming, append_timeout};
 
 /// Connections to the other coordinators. Cheap to clone; clones share them.
 #[derive(Clone)]
-pub struct Network {
+pub(crate) struct Network {
     me: Arc<Identity>,
     timing: RaftTiming,
     tls: Option<Arc<NodeTls>>,
@@ -92,7 +92,7 @@ impl Lane {
 }
 
 /// One lane to one node.
-pub struct Peer {
+pub(crate) struct Peer {
     network: Network,
     id: u64,
     node: CoordinatorNode,
@@ -101,7 +101,7 @@ pub struct Peer {
 }
 
 impl Network {
-    pub fn new(me: Arc<Identity>, timing: RaftTiming, tls: Option<Arc<NodeTls>>) -> Network {
+    pub(crate) fn new(me: Arc<Identity>, timing: RaftTiming, tls: Option<Arc<NodeTls>>) -> Network {
         Network { me, timing, tls, shared: Arc::default() }
     }
 
@@ -109,7 +109,7 @@ impl Network {
     ///
     /// # Errors
     /// No node answers in time.
-    pub async fn identify(&self, address: &str) -> Result<v1::IdentifyResponse, Status> {
+    pub(crate) async fn identify(&self, address: &str) -> Result<v1::IdentifyResponse, Status> {
         let mut client = RaftClient::new(self.channel(address, Lane::Heartbeat, None)?);
         let response = client.identify(self.introduction(address)).await;
         let (headers, node, _) = response.inspect_err(|status| self.note_refusal(address, status))?.into_parts();
@@ -195,7 +195,7 @@ impl Network {
     ///
     /// # Errors
     /// The address is invalid.
-    pub fn connection(&self, address: &str) -> Result<Channel, Status> {
+    pub(crate) fn connection(&self, address: &str) -> Result<Channel, Status> {
         self.channel(address, Lane::Heartbeat, None)
     }
 
@@ -229,7 +229,7 @@ impl Network {
     }
 
     /// Whether the last call to a node failed.
-    pub fn is_unreachable(&self, id: u64) -> bool {
+    pub(crate) fn is_unreachable(&self, id: u64) -> bool {
         self.shared.lock().unreachable.contains(&id)
     }
 
@@ -555,7 +555,7 @@ fn nonsense(cause: &io::Error) -> RPCError<TypeConfig> {
 }
 
 /// Metadata of a refusal that ends the caller.
-pub const SUPERSEDED: &str = "thalweg-superseded";
+pub(crate) const SUPERSEDED: &str = "thalweg-superseded";
 /// Metadata of a heartbeat. Without it, releases up to 0.6.0 answer only after they have synced all earlier entries.
 const HEARTBEAT: &str = "thalweg-heartbeat";
 /// Metadata of a probe, which the response repeats. HTTP/2 does not compress the letter X.
@@ -565,7 +565,7 @@ const PADDING_BYTES: usize = 10_000;
 /// The header of an Identify response that has [`Identity::broker`].
 pub(crate) const BROKER: &str = "thalweg-broker-beside";
 /// Of one part of a snapshot.
-pub const PART_BYTES: usize = 1 << 20;
+pub(crate) const PART_BYTES: usize = 1 << 20;
 /// A single late answer is no fault.
 const SILENCE_GRACE: Duration = Duration::from_secs(3);
 const CHANNELS_MAX: usize = 1_024;

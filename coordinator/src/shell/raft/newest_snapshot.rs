@@ -18,12 +18,12 @@ pub(super) struct NewestSnapshot {
 }
 
 impl NewestSnapshot {
-    pub fn new(store: Arc<dyn KvStore>) -> NewestSnapshot {
+    pub(super) fn new(store: Arc<dyn KvStore>) -> NewestSnapshot {
         NewestSnapshot { store, index: Mutex::default() }
     }
 
     /// Verifies the whole file. A damaged or removed file is built again from the store.
-    pub fn open(&self) -> io::Result<Option<(Applied, SnapshotFile)>> {
+    pub(super) fn open(&self) -> io::Result<Option<(Applied, SnapshotFile)>> {
         let purged = self.store.value(Space::Meta, PURGED)?;
         let purged = purged.map(|bytes| codec::decode::<LogId>(&bytes, "the mark of the purged log")).transpose()?;
         let purged = purged.map(|id| id.index);
@@ -45,7 +45,7 @@ impl NewestSnapshot {
     }
 
     /// Writes a snapshot of the store.
-    pub fn build(&self) -> io::Result<(Applied, SnapshotFile)> {
+    pub(super) fn build(&self) -> io::Result<(Applied, SnapshotFile)> {
         let (applied, file) = snapshot::write(&*self.store)?;
         let mut own = file.try_clone()?;
         // The log below it may be purged next, so everything that it stands for must be durable first.
@@ -57,7 +57,7 @@ impl NewestSnapshot {
 
     /// Discards `file` if a newer one is published. Else: 1. a build starts at entry 10; 2. a snapshot of entry 90 is installed
     /// and the log purged; 3. the build replaces it; 4. this node leads, and no follower can get entries 11 to 90.
-    pub fn publish(&self, applied: &Applied, file: SnapshotFile) -> io::Result<()> {
+    pub(super) fn publish(&self, applied: &Applied, file: SnapshotFile) -> io::Result<()> {
         let mut index = self.index.lock();
         if Some(last_index(applied)) >= *index {
             self.store.snapshots().publish(file)?;
@@ -103,7 +103,7 @@ mod tests {
         newest.publish(&installed.0, installed.1).unwrap();
         newest.publish(&slow.0, slow.1).unwrap();
         let mut file = newest.store.snapshots().open_newest().unwrap().unwrap();
-        assert_eq!(last_index(&snapshot::peek(&mut file).unwrap()), 90);
+        assert_eq!(last_index(&snapshot::Reader::open(&mut file).unwrap().0), 90);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crate::registry::keys::Op;
 
 #[derive(Default)]
-pub struct Unwritten {
+pub(crate) struct Unwritten {
     /// An empty value deletes the key; no record is empty.
     offsets: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Keys and values.
@@ -19,7 +19,7 @@ pub struct Unwritten {
 
 impl Unwritten {
     /// A record under its key, in place of the one before.
-    pub fn put(&mut self, key: &[u8], value: &[u8]) {
+    pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) {
         match self.offsets.get_mut(key) {
             Some(known) => {
                 self.bytes = self.bytes + value.len() - known.len();
@@ -33,19 +33,19 @@ impl Unwritten {
         }
     }
 
-    pub fn delete(&mut self, key: &[u8]) {
+    pub(crate) fn delete(&mut self, key: &[u8]) {
         self.put(key, &[]);
     }
 
     /// Counts an applied entry that changed only such records. Returns whether to write them now: they take memory, and
     /// would take time to apply again after a crash.
-    pub fn is_enough_with(&mut self, command_count: usize) -> bool {
+    pub(crate) fn is_enough_with(&mut self, command_count: usize) -> bool {
         self.command_count += command_count;
         self.bytes > BYTES_MAX || self.command_count > COMMANDS_MAX
     }
 
     /// Takes all pending changes, for writing.
-    pub fn take(&mut self) -> impl Iterator<Item = Op> + use<> {
+    pub(crate) fn take(&mut self) -> impl Iterator<Item = Op> + use<> {
         let taken = std::mem::take(self);
         taken
             .offsets

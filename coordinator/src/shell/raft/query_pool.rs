@@ -24,17 +24,21 @@ impl Default for QueryPool {
 
 impl QueryPool {
     /// Waits for the right to build a large response.
-    pub async fn slot(&self) -> SemaphorePermit<'_> {
+    pub(crate) async fn slot(&self) -> SemaphorePermit<'_> {
         self.queries.acquire().await.expect("the semaphore is never closed")
     }
 
-    pub async fn run<T>(&self, query: impl FnOnce() -> T) -> T {
+    pub(crate) async fn run<T>(&self, query: impl FnOnce() -> T) -> T {
         let _slot = self.slot().await;
         blocking(query)
     }
 
     /// Builds each part only once the receiver has taken the one before. A slow receiver holds no slot and no thread.
-    pub fn stream<V, T>(&self, view: V, parts: impl FnOnce(&V) -> Parts<'_, T> + Send + 'static) -> ReceiverStream<T>
+    pub(crate) fn stream<V, T>(
+        &self,
+        view: V,
+        parts: impl FnOnce(&V) -> Parts<'_, T> + Send + 'static,
+    ) -> ReceiverStream<T>
     where
         V: Send + Sync + 'static,
         T: Send + 'static,

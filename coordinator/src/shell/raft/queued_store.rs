@@ -48,7 +48,7 @@ struct State {
 impl QueuedStore {
     /// # Errors
     /// The thread cannot be started.
-    pub fn start(store: Arc<dyn KvStore>) -> io::Result<QueuedStore> {
+    pub(crate) fn start(store: Arc<dyn KvStore>) -> io::Result<QueuedStore> {
         let memory_bytes = store.memory_bytes().unwrap_or(usize::MAX);
         let queued_bytes_max = (memory_bytes / 2).saturating_mul(5).min(QUEUED_BYTES_MAX);
         let shared =
@@ -60,12 +60,12 @@ impl QueuedStore {
     }
 
     /// How long the oldest sync in progress has taken so far, including the writes before it.
-    pub fn sync_age(&self) -> Duration {
+    pub(crate) fn sync_age(&self) -> Duration {
         self.shared.state().syncs.first().map_or(Duration::ZERO, Instant::elapsed)
     }
 
     /// Bytes appended to the Raft log since the start.
-    pub fn log_bytes(&self) -> u64 {
+    pub(crate) fn log_bytes(&self) -> u64 {
         self.shared.state().log_bytes
     }
 

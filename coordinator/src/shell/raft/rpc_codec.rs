@@ -13,7 +13,7 @@ use super::codec::{
 };
 use super::types::{LogId, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 
-pub fn append_to(parties: v1::RaftParties, request: &AppendEntriesRequest<TypeConfig>) -> v1::RaftAppendRequest {
+pub(crate) fn append_to(parties: v1::RaftParties, request: &AppendEntriesRequest<TypeConfig>) -> v1::RaftAppendRequest {
     v1::RaftAppendRequest {
         parties: Some(parties),
         vote: Some(vote_to(&request.vote)),
@@ -25,7 +25,7 @@ pub fn append_to(parties: v1::RaftParties, request: &AppendEntriesRequest<TypeCo
 
 /// # Errors
 /// The entries are not a contiguous part of a log that this leader can have. No correct leader sends that.
-pub fn append_from(request: v1::RaftAppendRequest) -> io::Result<AppendEntriesRequest<TypeConfig>> {
+pub(crate) fn append_from(request: v1::RaftAppendRequest) -> io::Result<AppendEntriesRequest<TypeConfig>> {
     let vote = required_vote(request.vote.as_ref())?;
     let prev_log_id = request.previous.as_ref().map(log_id_from);
     let mut entries = Vec::with_capacity(request.entries.len());
@@ -53,7 +53,7 @@ pub fn append_from(request: v1::RaftAppendRequest) -> io::Result<AppendEntriesRe
 }
 
 /// A follower takes a request whole or not at all. A conflict's hint is left out, and the leader searches without it.
-pub fn appended_to(result: &AppendResult<TypeConfig>) -> v1::RaftAppendResponse {
+pub(crate) fn appended_to(result: &AppendResult<TypeConfig>) -> v1::RaftAppendResponse {
     let outcome = match result {
         Ok(_) => Outcome::Success(true),
         Err(AppendError::Conflict { log_id: _, hint: _ }) => Outcome::Conflict(true),
@@ -87,7 +87,7 @@ pub(crate) fn append_result_from(
     })
 }
 
-pub fn vote_request_to(
+pub(crate) fn vote_request_to(
     parties: v1::RaftParties,
     request: &VoteRequest<TypeConfig>,
     pre_vote: bool,
@@ -103,7 +103,7 @@ pub fn vote_request_to(
 
 /// # Errors
 /// The request has no vote, or one that is committed already.
-pub fn vote_request_from(request: &v1::RaftVoteRequest) -> io::Result<VoteRequest<TypeConfig>> {
+pub(crate) fn vote_request_from(request: &v1::RaftVoteRequest) -> io::Result<VoteRequest<TypeConfig>> {
     let vote = required_vote(request.vote.as_ref())?;
     if vote.committed {
         return Err(invalid("a candidate asks with a vote that it says to have won"));
@@ -116,7 +116,7 @@ pub fn vote_request_from(request: &v1::RaftVoteRequest) -> io::Result<VoteReques
     Ok(VoteRequest { vote, last_log_id, leadership_transfer_from })
 }
 
-pub fn voted_to(response: &VoteResponse<TypeConfig>) -> v1::RaftVoteResponse {
+pub(crate) fn voted_to(response: &VoteResponse<TypeConfig>) -> v1::RaftVoteResponse {
     v1::RaftVoteResponse {
         vote: Some(vote_to(&response.vote)),
         granted: response.vote_granted,
@@ -126,12 +126,12 @@ pub fn voted_to(response: &VoteResponse<TypeConfig>) -> v1::RaftVoteResponse {
 
 /// # Errors
 /// No vote.
-pub fn voted_from(response: &v1::RaftVoteResponse) -> io::Result<VoteResponse<TypeConfig>> {
+pub(crate) fn voted_from(response: &v1::RaftVoteResponse) -> io::Result<VoteResponse<TypeConfig>> {
     let vote = required_vote(response.vote.as_ref())?;
     Ok(VoteResponse::new(vote, response.last_log_id.as_ref().map(log_id_from), response.granted))
 }
 
-pub fn snapshot_start(
+pub(crate) fn snapshot_start(
     parties: v1::RaftParties,
     vote: &Vote,
     meta: &SnapshotMeta,
@@ -149,7 +149,7 @@ pub fn snapshot_start(
 
 /// # Errors
 /// A snapshot that this leader cannot have.
-pub fn snapshot_meta(start: &v1::RaftSnapshotStart) -> io::Result<(Vote, SnapshotMeta)> {
+pub(crate) fn snapshot_meta(start: &v1::RaftSnapshotStart) -> io::Result<(Vote, SnapshotMeta)> {
     let vote = required_vote(start.vote.as_ref())?;
     let last_log_id = start.last_log_id.as_ref().map(log_id_from);
     within(last_log_id.as_ref(), &vote)?;
@@ -164,7 +164,7 @@ pub fn snapshot_meta(start: &v1::RaftSnapshotStart) -> io::Result<(Vote, Snapsho
 
 /// # Errors
 /// There is none.
-pub fn required_vote(vote: Option<&v1::Vote>) -> io::Result<Vote> {
+pub(crate) fn required_vote(vote: Option<&v1::Vote>) -> io::Result<Vote> {
     vote.map(vote_from).ok_or_else(|| invalid("the call carries no vote"))
 }
 

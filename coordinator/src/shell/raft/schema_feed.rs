@@ -65,7 +65,7 @@ pub(crate) struct Follower {
 }
 
 impl SchemaFeed {
-    pub fn follow(self: &Arc<Self>) -> Follower {
+    pub(crate) fn follow(self: &Arc<Self>) -> Follower {
         let mut recent = self.recent();
         recent.last_follower_id += 1;
         let id = recent.last_follower_id;
@@ -93,12 +93,12 @@ impl SchemaFeed {
     }
 
     /// Makes the followers look at the state and the leadership again.
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.is_closed.send_modify(|_| {});
     }
 
     /// Ends all streams, and later ones too.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.is_closed.send_replace(true);
     }
 
@@ -108,7 +108,7 @@ impl SchemaFeed {
 }
 
 impl Collector {
-    pub fn take(&mut self, record: &Record) {
+    pub(super) fn take(&mut self, record: &Record) {
         match &record.kind {
             Some(Kind::SchemaEntry(entry)) => self.entries.push(entry.clone()),
             Some(Kind::SchemaHead(head)) => {
@@ -124,17 +124,17 @@ impl Collector {
 
 impl Follower {
     /// Call it before reading the state, so that [`Follower::woken`] misses no later change.
-    pub fn is_closed(&mut self) -> bool {
+    pub(crate) fn is_closed(&mut self) -> bool {
         *self.is_closed.borrow_and_update()
     }
 
-    pub async fn woken(&mut self) {
+    pub(crate) async fn woken(&mut self) {
         // The sender lives as long as `self`.
         let _ = self.is_closed.changed().await;
     }
 
     /// The encoded [`SchemaUpdate`] that follows `position`, if it is kept. The follower will ask for no earlier one.
-    pub fn change_after(&self, position: SchemaPosition) -> Option<Bytes> {
+    pub(crate) fn change_after(&self, position: SchemaPosition) -> Option<Bytes> {
         let mut recent = self.feed.recent();
         recent.followers.insert(self.id, position.revision);
         recent.trim();

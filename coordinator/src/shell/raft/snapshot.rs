@@ -1,6 +1,6 @@
 //! The snapshot format: checked frames (snapshot.proto, `SnapshotHeader`; REPLICATION R7).
 
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, Read, Write};
 
 use prost::Message;
 use thalweg_proto::v1::{Applied, SnapshotHeader};
@@ -13,7 +13,7 @@ use crate::store::{KvStore, SnapshotFile};
 ///
 /// # Errors
 /// The store or the file failed.
-pub fn write(store: &dyn KvStore) -> io::Result<(Applied, SnapshotFile)> {
+pub(crate) fn write(store: &dyn KvStore) -> io::Result<(Applied, SnapshotFile)> {
     // Progress and records come from one view, so they belong together whatever is applied meanwhile.
     let view = store.view()?;
     let (applied, generation) = read_applied(&*view)?;
@@ -31,7 +31,7 @@ pub fn write(store: &dyn KvStore) -> io::Result<(Applied, SnapshotFile)> {
 }
 
 /// Reads a snapshot frame by frame. Refuses one that is truncated, is damaged, or has bytes after its end.
-pub struct Reader<R> {
+pub(crate) struct Reader<R> {
     source: R,
     left: u64,
 }
@@ -39,7 +39,7 @@ pub struct Reader<R> {
 impl<R: Read> Reader<R> {
     /// # Errors
     /// No snapshot, a damaged one, or one of another version.
-    pub fn open(mut source: R) -> io::Result<(Applied, Reader<R>)> {
+    pub(crate) fn open(mut source: R) -> io::Result<(Applied, Reader<R>)> {
         let bytes = read_frame(&mut source)?.ok_or_else(|| codec::invalid("the snapshot is empty"))?;
         let header: SnapshotHeader = codec::decode(&bytes, "the snapshot's header")?;
         if header.version != VERSION {
@@ -56,7 +56,7 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// The snapshot is cut or damaged.
-    pub fn next_record(&mut self) -> io::Result<Option<Vec<u8>>> {
+    pub(crate) fn next_record(&mut self) -> io::Result<Option<Vec<u8>>> {
         let frame = read_frame(&mut self.source)?;
         match (frame, self.left) {
             (Some(_), 0) => Err(codec::invalid("the snapshot goes on behind its last record")),
@@ -70,18 +70,7 @@ impl<R: Read> Reader<R> {
     }
 }
 
-/// Where the snapshot ends, with the file at its start again.
-///
-/// # Errors
-/// As [`Reader::open`].
-pub fn peek(file: &mut SnapshotFile) -> io::Result<Applied> {
-    file.seek(SeekFrom::Start(0))?;
-    let (applied, _) = Reader::open(&mut *file)?;
-    file.seek(SeekFrom::Start(0))?;
-    Ok(applied)
-}
-
-pub fn write_frame(out: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn write_frame(out: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
     let length = u32::try_from(bytes.len()).map_err(|_| codec::invalid("a record is larger than 4 GiB"))?;
     out.write_all(&length.to_be_bytes())?;
     out.write_all(&crc32c::crc32c(bytes).to_be_bytes())?;

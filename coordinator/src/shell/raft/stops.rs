@@ -13,31 +13,31 @@ pub(crate) struct Stops {
 }
 
 impl Stops {
-    pub fn new() -> Stops {
+    pub(crate) fn new() -> Stops {
         Stops { process: rand::random(), planned: Mutex::default() }
     }
 
-    pub fn is_planned(&self, id: u64) -> bool {
+    pub(crate) fn is_planned(&self, id: u64) -> bool {
         self.planned.lock().contains_key(&id)
     }
 
     /// Coordinator `id` is being removed. Once its certificate is revoked, it can announce nothing.
-    pub fn expect_removal(&self, id: u64) {
+    pub(crate) fn expect_removal(&self, id: u64) {
         self.planned.lock().insert(id, None);
     }
 
     /// Adds this process to a call of Identify.
-    pub fn introduce(&self, headers: &mut MetadataMap) {
+    pub(crate) fn introduce(&self, headers: &mut MetadataMap) {
         headers.insert(PROCESS, MetadataValue::from(self.process));
     }
 
     /// Makes a call of Identify announce the stop of this process.
-    pub fn announce(headers: &mut MetadataMap) {
+    pub(crate) fn announce(headers: &mut MetadataMap) {
         headers.insert(STOPPING, MetadataValue::from_static("1"));
     }
 
     /// Coordinator `id` has called Identify. A call that its announcement has overtaken does not withdraw that.
-    pub fn called(&self, id: u64, headers: &MetadataMap) {
+    pub(crate) fn called(&self, id: u64, headers: &MetadataMap) {
         let process: Option<u64> = headers.get(PROCESS).and_then(|value| value.to_str().ok()?.parse().ok());
         let mut planned = self.planned.lock();
         if headers.contains_key(STOPPING) {

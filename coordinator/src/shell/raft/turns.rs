@@ -18,7 +18,7 @@ pub(crate) struct Turns {
 
 impl Turns {
     /// Runs `change` with both turns. Once begun, it goes on even if the caller hangs up.
-    pub async fn alone<T: Send + 'static, E: From<ProposeError> + Send + 'static>(
+    pub(crate) async fn alone<T: Send + 'static, E: From<ProposeError> + Send + 'static>(
         &self,
         change: impl Future<Output = Result<T, E>> + Send + 'static,
     ) -> Result<T, E> {

@@ -6,7 +6,7 @@ use thalweg_proto::v1::*;
 use super::nodes::Nodes;
 use crate::support::within;
 
-pub async fn described(nodes: &Nodes) -> Vec<(u64, bool)> {
+pub(super) async fn described(nodes: &Nodes) -> Vec<(u64, bool)> {
     let describe =
         |channel| async move { AdminClient::new(channel).describe_coordinators(DescribeCoordinatorsRequest {}).await };
     let leader = nodes.leader().await;
@@ -23,13 +23,13 @@ async fn add(nodes: &Nodes, id: u64) -> KafkaError {
     nodes.call(add).await.error.unwrap()
 }
 
-pub async fn remove(nodes: &Nodes, id: u64) -> KafkaError {
+pub(super) async fn remove(nodes: &Nodes, id: u64) -> KafkaError {
     let remove =
         |channel| async move { AdminClient::new(channel).remove_coordinator(RemoveCoordinatorRequest { id }).await };
     nodes.call(remove).await.error.unwrap()
 }
 
-pub async fn wait_for_voters(nodes: &Nodes, voters: &[u64]) {
+pub(super) async fn wait_for_voters(nodes: &Nodes, voters: &[u64]) {
     within("the voters", async {
         let wanted: Vec<(u64, bool)> = voters.iter().map(|id| (*id, true)).collect();
         while described(nodes).await != wanted {

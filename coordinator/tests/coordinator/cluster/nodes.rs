@@ -23,7 +23,7 @@ use super::slow_disks::SlowStore;
 use crate::support::within;
 
 /// Nodes of one test. Stopped when dropped.
-pub struct Nodes {
+pub(super) struct Nodes {
     /// Tests run side by side: each has addresses of its own.
     number: u8,
     pub founders: Vec<u64>,
@@ -48,7 +48,7 @@ struct Running {
 
 impl Nodes {
     /// None is started yet.
-    pub fn new(founders: &[u64]) -> Nodes {
+    pub(super) fn new(founders: &[u64]) -> Nodes {
         static NEXT: AtomicU8 = AtomicU8::new(1);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let (stores, running) = (BTreeMap::new(), BTreeMap::new());
@@ -67,11 +67,11 @@ impl Nodes {
     }
 
     /// Three that lead, follow and answer.
-    pub async fn three() -> Nodes {
+    pub(super) async fn three() -> Nodes {
         Nodes::new(&[1, 2, 3]).started().await
     }
 
-    pub async fn started(mut self) -> Nodes {
+    pub(super) async fn started(mut self) -> Nodes {
         for id in self.founders.clone() {
             self.start(id).await;
         }
@@ -81,14 +81,14 @@ impl Nodes {
 
     /// For the output of a test that waits too long.
     #[expect(clippy::print_stdout, reason = "the test harness shows it on a failure")]
-    pub async fn print_states(&self) {
+    pub(super) async fn print_states(&self) {
         for id in self.running.keys() {
             println!("{:?}", self.identify(*id).await);
         }
     }
 
     /// In the range of loopback addresses, where no outgoing connection takes a port away; apart from other processes'.
-    pub fn address(&self, id: u64) -> String {
+    pub(super) fn address(&self, id: u64) -> String {
         let process = std::process::id();
         format!("127.{}.{}.{id}:{}", 1 + (process >> 8) % 254, process % 256, 21_000 + u16::from(self.number))
     }
@@ -115,12 +115,12 @@ impl Nodes {
     }
 
     /// With what its disk kept, if it ran before.
-    pub async fn start(&mut self, id: u64) {
+    pub(super) async fn start(&mut self, id: u64) {
         self.try_start(id).await.unwrap();
     }
 
     /// As [`Nodes::start`]; `Err` with the reason if it does not begin.
-    pub async fn try_start(&mut self, id: u64) -> Result<(), String> {
+    pub(super) async fn try_start(&mut self, id: u64) -> Result<(), String> {
         let store = Arc::new(self.stores.get(&id).map_or_else(MemStore::new, |store| store.power_cut()));
         self.stores.insert(id, Arc::clone(&store));
         let config = self.config(id);
@@ -140,7 +140,7 @@ impl Nodes {
     }
 
     /// As by SIGKILL and a power cut: no other node is notified, and what was not synced is lost.
-    pub fn kill(&mut self, id: u64) {
+    pub(super) fn kill(&mut self, id: u64) {
         let Running { coordinator, runtime } = self.running.remove(&id).unwrap();
         // In this order: its connections break, and nothing is left that could say good-bye.
         end(runtime);
@@ -148,7 +148,7 @@ impl Nodes {
     }
 
     /// An orderly stop.
-    pub async fn stop(&mut self, id: u64) {
+    pub(super) async fn stop(&mut self, id: u64) {
         let Running { coordinator, runtime } = self.running.remove(&id).unwrap();
         let coordinator = Arc::try_unwrap(coordinator).unwrap_or_else(|_| panic!("coordinator {id} is in use"));
         runtime.spawn(coordinator.shutdown()).await.unwrap();
@@ -156,23 +156,23 @@ impl Nodes {
     }
 
     /// The disk of a node that does not run is lost.
-    pub fn wipe(&mut self, id: u64) {
+    pub(super) fn wipe(&mut self, id: u64) {
         assert!(!self.running.contains_key(&id));
         self.stores.remove(&id);
     }
 
     /// What a node has synced so far.
-    pub fn copy_disk(&self, id: u64) -> MemStore {
+    pub(super) fn copy_disk(&self, id: u64) -> MemStore {
         self.stores[&id].power_cut()
     }
 
     /// Gives a node that does not run an earlier copy of its disk.
-    pub fn put_back(&mut self, id: u64, copy: MemStore) {
+    pub(super) fn put_back(&mut self, id: u64, copy: MemStore) {
         self.stores.insert(id, Arc::new(copy));
     }
 
     /// Flips a bit of what a node that does not run remembers.
-    pub fn falsify_hash(&mut self, id: u64) {
+    pub(super) fn falsify_hash(&mut self, id: u64) {
         use prost::Message;
         let store = self.stores[&id].power_cut();
         let bytes = store.value(Space::Meta, b"applied").unwrap().unwrap();
@@ -187,7 +187,7 @@ impl Nodes {
 
     /// Appends an entry to a stopped node's log, in a term that no other node has seen, as if it had led and died
     /// before replicating. Returns the entry's index.
-    pub fn append(&mut self, id: u64, membership: Membership) -> u64 {
+    pub(super) fn append(&mut self, id: u64, membership: Membership) -> u64 {
         use prost::Message;
         let store = self.stores[&id].power_cut();
         let (_, last) = store.last(Space::Log).unwrap().unwrap();
@@ -205,27 +205,27 @@ impl Nodes {
         place.index
     }
 
-    pub fn coordinator(&self, id: u64) -> &Arc<Coordinator> {
+    pub(super) fn coordinator(&self, id: u64) -> &Arc<Coordinator> {
         &self.running[&id].coordinator
     }
 
     /// Returns when the node cannot go on, and why.
-    pub async fn failed(&self, id: u64) -> String {
+    pub(super) async fn failed(&self, id: u64) -> String {
         let coordinator = Arc::clone(self.coordinator(id));
         within("to give up", async move { coordinator.failed().await }).await
     }
 
-    pub fn channel(&self, id: u64) -> Channel {
+    pub(super) fn channel(&self, id: u64) -> Channel {
         let endpoint = Endpoint::from_shared(format!("http://{}", self.address(id))).unwrap();
         endpoint.connect_timeout(Duration::from_secs(1)).connect_lazy()
     }
 
-    pub async fn identify(&self, id: u64) -> IdentifyResponse {
+    pub(super) async fn identify(&self, id: u64) -> IdentifyResponse {
         RaftClient::new(self.channel(id)).identify(IdentifyRequest {}).await.unwrap().into_inner()
     }
 
     /// The node that answers and reports itself as the leader.
-    pub async fn leader(&self) -> u64 {
+    pub(super) async fn leader(&self) -> u64 {
         self.call(|channel| async move {
             let mut admin = AdminClient::new(channel);
             // Answered by the leader alone.
@@ -238,7 +238,7 @@ impl Nodes {
 
     /// Asks the current leader, for as long as it takes; a call that had no effect is repeated. One whose outcome is
     /// not known fails the test: see [`Nodes::try_call`].
-    pub async fn call<T, F, Fut>(&self, mut call: F) -> T
+    pub(super) async fn call<T, F, Fut>(&self, mut call: F) -> T
     where
         F: FnMut(Channel) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
@@ -254,7 +254,7 @@ impl Nodes {
     }
 
     /// As [`Nodes::call`]; `None` if the outcome is not known.
-    pub async fn try_call<T, F, Fut>(&self, mut call: F) -> Option<T>
+    pub(super) async fn try_call<T, F, Fut>(&self, mut call: F) -> Option<T>
     where
         F: FnMut(Channel) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
@@ -291,19 +291,19 @@ impl Nodes {
         }
     }
 
-    pub async fn create(&self, name: &str) -> CreateTopicsResponse {
+    pub(super) async fn create(&self, name: &str) -> CreateTopicsResponse {
         self.call(|channel| create_topic(channel, name.to_owned())).await
     }
 
     /// A broker that may lead.
-    pub async fn join_broker(&self, id: i32) -> RegisterBrokerResponse {
+    pub(super) async fn join_broker(&self, id: i32) -> RegisterBrokerResponse {
         let registered = self.call(|channel| register(channel, id)).await;
         let answer = self.beat(id, &registered).await;
         assert_eq!((answer.error, answer.fenced), (Some(KafkaError::default()), false));
         registered
     }
 
-    pub async fn beat(&self, id: i32, registered: &RegisterBrokerResponse) -> BrokerHeartbeatResponse {
+    pub(super) async fn beat(&self, id: i32, registered: &RegisterBrokerResponse) -> BrokerHeartbeatResponse {
         let beat = BrokerHeartbeatRequest {
             broker_id: id,
             broker_epoch: registered.broker_epoch,
@@ -316,13 +316,13 @@ impl Nodes {
     }
 
     /// The topics that a node has applied.
-    pub fn topics(&self, id: u64) -> Vec<String> {
+    pub(super) fn topics(&self, id: u64) -> Vec<String> {
         let machine = self.coordinator(id).shared().machine();
         machine.state().topics().map(|(name, _)| name.to_owned()).collect()
     }
 
     /// Returns once a node has applied what another one has.
-    pub async fn wait_until_equal(&self, id: u64, other: u64) {
+    pub(super) async fn wait_until_equal(&self, id: u64, other: u64) {
         within("to catch up", async {
             loop {
                 let progress = |id| self.coordinator(id).shared().machine().progress();
@@ -351,13 +351,13 @@ fn end(runtime: Runtime) {
     std::thread::spawn(move || runtime.shutdown_timeout(Duration::from_secs(10))).join().unwrap();
 }
 
-pub async fn create_topic(channel: Channel, name: String) -> Result<Response<CreateTopicsResponse>, Status> {
+pub(super) async fn create_topic(channel: Channel, name: String) -> Result<Response<CreateTopicsResponse>, Status> {
     let topic = NewTopic { name, partitions: 1, replication_factor: 1, ..NewTopic::default() };
     let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
     AdminClient::new(channel).create_topics(request).await
 }
 
-pub async fn register(channel: Channel, id: i32) -> Result<Response<RegisterBrokerResponse>, Status> {
+pub(super) async fn register(channel: Channel, id: i32) -> Result<Response<RegisterBrokerResponse>, Status> {
     let request = RegisterBrokerRequest {
         broker_id: id,
         incarnation: 1,
@@ -375,7 +375,7 @@ pub async fn register(channel: Channel, id: i32) -> Result<Response<RegisterBrok
     RegistryClient::new(channel).register_broker(request).await
 }
 
-pub async fn broker_beat(
+pub(super) async fn broker_beat(
     channel: Channel,
     beat: BrokerHeartbeatRequest,
 ) -> Result<Response<BrokerHeartbeatResponse>, Status> {

@@ -16,7 +16,7 @@ use super::nodes::{Nodes, create_topic};
 use crate::support::within;
 
 /// A store whose syncs take `sync_ms`. Lowering the value also ends a sync in progress.
-pub struct SlowStore {
+pub(super) struct SlowStore {
     pub store: Arc<MemStore>,
     pub sync_ms: Arc<AtomicU64>,
 }

@@ -4,20 +4,20 @@ use super::*;
 
 const REFUSED: i32 = 44;
 
-pub fn limit(name: &str, prefixes: &[&str], partitions: u32) -> LimitRecord {
+pub(super) fn limit(name: &str, prefixes: &[&str], partitions: u32) -> LimitRecord {
     let prefixes = prefixes.iter().map(|prefix| (*prefix).to_owned()).collect();
     LimitRecord { name: name.into(), prefixes, partitions: Some(partitions), ..Default::default() }
 }
 
 impl Cluster {
-    pub fn set_limit(&mut self, limit: LimitRecord) -> i32 {
+    pub(super) fn set_limit(&mut self, limit: LimitRecord) -> i32 {
         match self.apply(Kind::ChangeLimit(ChangeLimit { limit: Some(limit) })).0 {
             Outcome::Refused(refused) => refused.code,
             _ => 0,
         }
     }
 
-    pub fn limits(&self) -> Vec<LimitRecord> {
+    pub(super) fn limits(&self) -> Vec<LimitRecord> {
         let kinds = self.state().all_records().filter_map(|record| record.kind);
         kinds.filter_map(|kind| if let Record::Limit(limit) = kind { Some(limit) } else { None }).collect()
     }

@@ -2,11 +2,11 @@
 
 use super::*;
 
-pub const STEP_COUNT: u64 = 100;
+pub(super) const STEP_COUNT: u64 = 100;
 
 /// The command at `step`, from 0 on. The brokers restart in turn with a shorter retention, which a protected topic refuses
 /// until it is open.
-pub fn command_at(state: &State, step: u64) -> Kind {
+pub(super) fn command_at(state: &State, step: u64) -> Kind {
     let restart = |broker: &BrokerRecord| {
         let dir = |dir_id: &bytes::Bytes| LogDir { dir_id: dir_id.clone(), ..LogDir::default() };
         let request = RegisterBrokerRequest {
@@ -38,18 +38,18 @@ pub fn command_at(state: &State, step: u64) -> Kind {
 }
 
 /// For all brokers; `None` unsets it.
-pub fn set_min_isr(value: Option<&str>) -> Kind {
+pub(super) fn set_min_isr(value: Option<&str>) -> Kind {
     alter(4, "", "min.insync.replicas", value.map(str::to_owned))
 }
 
 /// For the raise to level 17.
-pub fn files(state: &State) -> NodeFiles {
+pub(super) fn files(state: &State) -> NodeFiles {
     let file = |id: i32| BrokerFile { defaults: of_file(id as usize), min_isr: None };
     NodeFiles { brokers: state.brokers().map(|(id, _)| (id.0, file(id.0))).collect(), ..NodeFiles::default() }
 }
 
 /// One of a few files, of which the first is empty.
-pub fn of_file(number: usize) -> BTreeMap<String, String> {
+pub(super) fn of_file(number: usize) -> BTreeMap<String, String> {
     let settings = [("retention.ms", "-1"), ("retention.ms", "9"), ("cleanup.policy", "compact"), ("nonsense", "1")];
     settings.iter().take(number % 5).map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }

@@ -3,7 +3,7 @@
 use super::*;
 
 /// The command at `step`, from 0 on. Each partition in turn gets a move, an election, a stop or a slow leader, and its leader's handover.
-pub fn command_at(state: &State, step: usize) -> Kind {
+pub(super) fn command_at(state: &State, step: usize) -> Kind {
     let is_placed = |topic| state.topic_name(topic).is_some_and(|name| name.starts_with("racks-"));
     let mut usable = state.partitions().filter(|(topic, _, one)| is_placed(*topic) && one.isr.len() > 1);
     let (topic, index, partition) = usable.nth(step / 3).unwrap();

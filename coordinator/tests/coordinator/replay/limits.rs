@@ -2,7 +2,7 @@
 
 use super::*;
 
-pub fn commands() -> impl Strategy<Value = Kind> {
+pub(super) fn commands() -> impl Strategy<Value = Kind> {
     let caps = (prop::option::of(0..6u32), prop::option::of(1..3u32));
     (name(), prop::collection::vec(name(), 0..2), caps, 0..3u8).prop_map(
         |(name, prefixes, (partitions, min_replicas), verb)| {
@@ -13,10 +13,10 @@ pub fn commands() -> impl Strategy<Value = Kind> {
     )
 }
 
-pub const STEP_COUNT: u64 = 12;
+pub(super) const STEP_COUNT: u64 = 12;
 
 /// The command at `step`, from 0 on, of those that reach, raise and delete a limit. They follow `protection`.
-pub fn command_at(step: u64) -> Kind {
+pub(super) fn command_at(step: u64) -> Kind {
     let limit = |partitions, min_replicas| LimitRecord {
         name: "team".into(),
         prefixes: vec!["team.".into()],

@@ -7,7 +7,7 @@ use thalweg_proto::v1::record::Kind as RecordKind;
 use super::*;
 
 /// [`aim`] fills in the ids and epochs.
-pub fn commands() -> impl Strategy<Value = Kind> {
+pub(super) fn commands() -> impl Strategy<Value = Kind> {
     let names = || name().prop_map(|name| LinkedTopicNames { names: vec![name] });
     let topic = (name(), 0..9u8, 1..4i32, 1..3u8).prop_map(|(name, id, partition_count, days)| SourceTopic {
         name,
@@ -69,7 +69,7 @@ pub fn commands() -> impl Strategy<Value = Kind> {
 }
 
 /// Applies a change to the stored link and to all partitions, as sent by the leader of a linked one. Other kinds stay as they are.
-pub fn aim(state: &State, kind: Kind) -> Kind {
+pub(super) fn aim(state: &State, kind: Kind) -> Kind {
     let Kind::ChangeLink(mut change) = kind else { return kind };
     let (mut link, mut linked) = (None, Vec::new());
     for record in state.all_records().filter_map(|record| record.kind) {

@@ -2,7 +2,7 @@
 
 use super::*;
 
-pub fn commands() -> impl Strategy<Value = Kind> {
+pub(super) fn commands() -> impl Strategy<Value = Kind> {
     let id = prop::sample::select(vec!["g", "h", "s"]).prop_map(str::to_owned);
     let topic = (name(), prop::collection::vec(0..3i32, 0..2));
     let topics = prop::collection::vec(topic.prop_map(|(name, partitions)| SelectedTopic { name, partitions }), 0..2);

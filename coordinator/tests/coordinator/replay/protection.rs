@@ -2,10 +2,10 @@
 
 use super::*;
 
-pub const STEP_COUNT: u64 = 10;
+pub(super) const STEP_COUNT: u64 = 10;
 
 /// The command at `step`, from 0 on.
-pub fn command_at(step: u64) -> Kind {
+pub(super) fn command_at(step: u64) -> Kind {
     let name = String::from("protected");
     let alter = |kind: i32, settings: &[(&str, &str)]| {
         let set =

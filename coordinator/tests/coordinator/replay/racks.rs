@@ -3,7 +3,7 @@
 use super::*;
 
 /// The command at `step`, from 0 on: each broker registers and is unfenced, and then topics are created and grown.
-pub fn command_at(state: &State, step: usize) -> Kind {
+pub(super) fn command_at(state: &State, step: usize) -> Kind {
     let position = step / 2 % RACKS.len();
     let broker_id = 101 + position as i32;
     let Some(broker) = state.broker(thalweg_model::NodeId(broker_id)) else {

@@ -2,10 +2,10 @@
 
 use super::*;
 
-pub const STEP_COUNT: u64 = 27;
+pub(super) const STEP_COUNT: u64 = 27;
 
 /// The command at `step`, from 0 on.
-pub fn command_at(state: &State, step: u64) -> Kind {
+pub(super) fn command_at(state: &State, step: u64) -> Kind {
     let (broker_id, round) = (201, step / 9);
     let broker_epoch = state.broker(thalweg_model::NodeId(broker_id)).map_or(0, |broker| broker.epoch);
     let (name, assignment) =

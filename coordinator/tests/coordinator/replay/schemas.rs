@@ -6,7 +6,7 @@ use thalweg_proto::v1::schema_entry::Kind as Entry;
 use super::*;
 
 /// Most of them expect the stored position; see [`aim`].
-pub fn commands() -> impl Strategy<Value = Kind> {
+pub(super) fn commands() -> impl Strategy<Value = Kind> {
     let kind = prop_oneof![
         (0..6i32, prop::bool::weighted(0.2), name()).prop_map(|(id, is_other, text)| {
             let digest = vec![u8::from(is_other); 32].into();
@@ -27,7 +27,7 @@ pub fn commands() -> impl Strategy<Value = Kind> {
 }
 
 /// Makes a change expect the stored position, unless its nonce is 0. Other kinds stay as they are.
-pub fn aim(state: &State, kind: Kind) -> Kind {
+pub(super) fn aim(state: &State, kind: Kind) -> Kind {
     let Kind::ChangeSchemas(mut change) = kind else { return kind };
     let stored = state.all_records().find_map(|record| match record.kind? {
         RecordKind::SchemaHead(head) => head.position,

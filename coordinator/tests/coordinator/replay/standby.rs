@@ -7,10 +7,10 @@ use thalweg_proto::v1::linked_partition_report::Kind as Report;
 
 use super::*;
 
-pub const STEP_COUNT: u64 = 13;
+pub(super) const STEP_COUNT: u64 = 13;
 
 /// The command at `step`, from 0 on.
-pub fn command_at(state: &State, step: u64) -> Kind {
+pub(super) fn command_at(state: &State, step: u64) -> Kind {
     let topic_id = state.topic(TOPIC).map(|topic| topic.id);
     let partition = state.partitions().find(|(id, ..)| Some(*id) == topic_id);
     let PartitionRecord { topic_id, leader: broker_id, leader_epoch, .. } =

@@ -5,7 +5,7 @@ use thalweg_proto::v1::record::Kind as RecordKind;
 use super::*;
 
 /// Most of them follow the stored version; see [`aim`].
-pub fn commands() -> impl Strategy<Value = Kind> {
+pub(super) fn commands() -> impl Strategy<Value = Kind> {
     let member = (Just("m".to_owned()), prop::option::of(1..4i32)).prop_map(|(member_id, epoch)| {
         let active = vec![StreamsTaskSet { subtopology: "0".into(), partitions: vec![0], epochs: vec![1] }];
         let assigned = Some(StreamsTasks { active, standby: Vec::new() });
@@ -26,7 +26,7 @@ pub fn commands() -> impl Strategy<Value = Kind> {
 }
 
 /// Makes a change follow the stored group, unless its version is 0. Other kinds stay as they are.
-pub fn aim(state: &State, kind: Kind) -> Kind {
+pub(super) fn aim(state: &State, kind: Kind) -> Kind {
     let Kind::ChangeStreamsGroup(mut change) = kind else { return kind };
     if let Some(header) = change.header.as_mut().filter(|header| header.version > 0) {
         let stored = state.all_records().find_map(|record| match record.kind? {

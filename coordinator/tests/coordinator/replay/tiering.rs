@@ -9,7 +9,7 @@ use super::*;
 const URL: &str = "file:///bucket";
 
 /// Offsets and commits are relative to the present head; see [`aim`].
-pub fn commands() -> impl Strategy<Value = Kind> {
+pub(super) fn commands() -> impl Strategy<Value = Kind> {
     let setting = |kind, name, op, key: &str, value: &str| {
         let changes = vec![ConfigChange { key: key.into(), op, value: Some(value.into()) }];
         let resources = vec![ConfigResource { kind, name, changes, replace_all: false }];
@@ -54,7 +54,7 @@ pub fn commands() -> impl Strategy<Value = Kind> {
 }
 
 /// Points a command at partitions, heads and deleted topics that exist. Other kinds stay as they are.
-pub fn aim(state: &State, kind: Kind) -> Kind {
+pub(super) fn aim(state: &State, kind: Kind) -> Kind {
     let stored = || state.all_records().filter_map(|record| record.kind);
     match kind {
         Kind::ForgetTopics(_) => {

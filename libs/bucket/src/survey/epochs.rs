@@ -17,14 +17,14 @@ use crate::folder::id_of;
 pub(super) struct KnownEpochs(BTreeMap<i64, i32>);
 
 impl KnownEpochs {
-    pub fn add(&mut self, offset: i64, epoch: i32) {
+    pub(super) fn add(&mut self, offset: i64, epoch: i32) {
         if epoch >= 0 && self.admits(offset, epoch) {
             self.0.insert(offset, epoch);
         }
     }
 
     /// Takes what `footer` says up to the end of `entries`, which ascend.
-    pub fn learn(&mut self, footer: &ObjectFooter, entries: &[ObjectEntry]) {
+    pub(super) fn learn(&mut self, footer: &ObjectFooter, entries: &[ObjectEntry]) {
         let log_start = footer.head.as_ref().map_or(0, |head| head.log_start_offset);
         let end = entries.last().map_or(0, |last| last.end_offset);
         for start in footer.epochs.iter().filter(|start| start.start_offset < end) {
@@ -37,18 +37,18 @@ impl KnownEpochs {
     }
 
     /// Whether the uploaded record at `offset` may be of `epoch`.
-    pub fn admits(&self, offset: i64, epoch: i32) -> bool {
+    pub(super) fn admits(&self, offset: i64, epoch: i32) -> bool {
         self.0.range(..=offset).next_back().is_none_or(|(_, earlier)| *earlier <= epoch)
             && self.0.range(offset..).next().is_none_or(|(_, later)| *later >= epoch)
     }
 
     /// Whether a log with a record of `epoch` at `offset` equals the uploaded one up to there: both come from that epoch's leader.
-    pub fn proves(&self, offset: i64, epoch: i32) -> bool {
+    pub(super) fn proves(&self, offset: i64, epoch: i32) -> bool {
         self.0.range(offset..).next().is_some_and(|(_, later)| *later == epoch)
     }
 
     /// Below it, `log` has the records that were uploaded.
-    pub fn proved_end(&self, log: &LocalLog<impl Fn(Offset) -> Option<LeaderEpoch>>) -> Offset {
+    pub(super) fn proved_end(&self, log: &LocalLog<impl Fn(Offset) -> Option<LeaderEpoch>>) -> Offset {
         let epoch_at = |offset: i64| (log.epoch_for)(Offset(offset)).map_or(-1, |epoch| epoch.0);
         let (start, end) = (log.offsets.start.0, log.offsets.end.0);
         let (mut proved, mut committed) = (start, log.committed_end.0.min(end));
@@ -70,7 +70,7 @@ impl KnownEpochs {
         Offset(if is_admitted { proved.max(committed) } else { proved })
     }
 
-    pub fn starts(&self) -> Vec<EpochStart> {
+    pub(super) fn starts(&self) -> Vec<EpochStart> {
         let mut starts =
             Vec::from_iter(self.0.iter().map(|(&start_offset, &epoch)| EpochStart { epoch, start_offset }));
         starts.dedup_by_key(|start| start.epoch);

@@ -1,10 +1,10 @@
 //! The bucket and what is stored in it.
 
 #[path = "../../../../tests/fuzz/src/bucket_targets.rs"]
-mod bucket_targets;
+pub mod bucket_targets;
 mod corpus;
 mod counters;
 #[path = "../../../../tests/fuzz/src/counting_allocator.rs"]
-mod counting_allocator;
+pub mod counting_allocator;
 mod objects;
 mod stored_forms;

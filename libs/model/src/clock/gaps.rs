@@ -26,7 +26,7 @@ pub struct Gap {
 impl Gaps {
     /// Adds `elapsed_ms` to the timers of the known gaps, and then adjusts the gaps to a wall clock that is now
     /// `ahead_ms` ahead of the estimate.
-    pub fn observe(&mut self, elapsed_ms: i64, ahead_ms: i64) {
+    pub(super) fn observe(&mut self, elapsed_ms: i64, ahead_ms: i64) {
         self.0.iter_mut().for_each(|gap| gap.held_ms = gap.held_ms.saturating_add(elapsed_ms));
 
         let known_ms = self.0.iter().map(|gap| gap.size_ms).fold(0, i64::saturating_add);
@@ -62,7 +62,7 @@ impl Gaps {
     }
 
     /// Removes the gaps that have waited long enough, and returns their sum.
-    pub fn take_due_ms(&mut self) -> i64 {
+    pub(super) fn take_due_ms(&mut self) -> i64 {
         let due = self.0.extract_if(.., |gap| gap.held_ms >= gap.wait_ms());
         due.map(|gap| gap.size_ms).fold(0, i64::saturating_add)
     }

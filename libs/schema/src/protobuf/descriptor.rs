@@ -169,12 +169,12 @@ pub(super) enum Target {
 type Visitor<'a> = dyn FnMut(Target, &str, &mut Vec<u8>) -> Result<()> + 'a;
 
 impl File {
-    pub fn is_proto3(&self) -> bool {
+    pub(super) fn is_proto3(&self) -> bool {
         self.syntax() == "proto3"
     }
 
     /// Visits every declaration, in the same order each time.
-    pub fn visit_options(&mut self, visit: &mut Visitor<'_>) -> Result<()> {
+    pub(super) fn visit_options(&mut self, visit: &mut Visitor<'_>) -> Result<()> {
         let package = self.package().to_owned();
         visit(Target::File, &package, &mut self.options)?;
         for service in &mut self.services {
@@ -220,7 +220,7 @@ fn visit_scope(
 
 impl Message {
     /// Confluent prints some maps as messages with the option `map_entry`, so source code may set it too.
-    pub fn is_map_entry(&self) -> bool {
+    pub(super) fn is_map_entry(&self) -> bool {
         let [key, value] = &self.fields[..] else { return false };
         let is_plain = |field: &Field| field.label() == Label::Optional && field.oneof_index.is_none();
         (key.name(), key.number(), value.name(), value.number()) == ("key", 1, "value", 2)

@@ -26,7 +26,7 @@ pub(super) struct Imports {
 
 impl Imports {
     /// Reads only `references` and the built-in files.
-    pub fn load(root: &File, references: &[SchemaSource<'_>], words_left: &mut usize) -> Result<Imports> {
+    pub(super) fn load(root: &File, references: &[SchemaSource<'_>], words_left: &mut usize) -> Result<Imports> {
         let texts: BTreeMap<&str, &str> = references.iter().map(|source| (source.name, source.text)).collect();
         let mut imports = Imports::default();
         // Each pending file has the number of its imports that were visited.
@@ -99,7 +99,7 @@ impl Imports {
     }
 
     /// Returns the file with full type names.
-    pub fn link(mut self, mut parsed: Parsed) -> Result<(File, DescriptorPool, Model)> {
+    pub(super) fn link(mut self, mut parsed: Parsed) -> Result<(File, DescriptorPool, Model)> {
         parsed.file.visit_options(&mut |_, name, _| self.count(name))?;
         let File { imports, public_imports, weak_imports, .. } = parsed.file.clone();
         let mut options = self.add("", parsed)?.into_iter();

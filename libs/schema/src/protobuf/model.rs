@@ -111,7 +111,7 @@ pub(super) struct Facts {
 
 impl Model {
     /// `root` is the last file of its pool.
-    pub fn new(root: &FileDescriptor, facts: &Facts) -> Result<Model> {
+    pub(super) fn new(root: &FileDescriptor, facts: &Facts) -> Result<Model> {
         let pool = root.parent_pool();
         let builder = Builder {
             facts,
@@ -138,18 +138,18 @@ impl Model {
     }
 
     /// The messages of the schema's own file, at all levels.
-    pub fn own(&self) -> Range<usize> {
+    pub(super) fn own(&self) -> Range<usize> {
         self.top.first().copied().unwrap_or(self.messages.len())..self.messages.len()
     }
 
     /// Without the schema's package.
-    pub fn short_name(&self, message: usize) -> &str {
+    pub(super) fn short_name(&self, message: usize) -> &str {
         let name = &self.messages[message].name;
         name.strip_prefix(&self.package).and_then(|rest| rest.strip_prefix('.')).unwrap_or(name)
     }
 
     /// The key and the value, if the field is a map.
-    pub fn entry(&self, field: &Field) -> Option<(&Field, &Field)> {
+    pub(super) fn entry(&self, field: &Field) -> Option<(&Field, &Field)> {
         match (field.label, &self.messages[field.kind.message()?].fields[..]) {
             (Label::Map, [key, value]) => Some((key, value)),
             _ => None,
@@ -157,11 +157,11 @@ impl Model {
     }
 
     /// JSON writes the only value of `NullValue` as `null`.
-    pub fn is_null(&self, kind: Kind) -> bool {
+    pub(super) fn is_null(&self, kind: Kind) -> bool {
         matches!(kind, Kind::Enum(index) if self.enums[index].name == "google.protobuf.NullValue")
     }
 
-    pub fn kind_name(&self, kind: Kind) -> &str {
+    pub(super) fn kind_name(&self, kind: Kind) -> &str {
         match kind {
             Kind::Double => "double",
             Kind::Float => "float",
@@ -185,17 +185,17 @@ impl Model {
 }
 
 impl Message {
-    pub fn field(&self, number: u32) -> Option<&Field> {
+    pub(super) fn field(&self, number: u32) -> Option<&Field> {
         self.fields.binary_search_by_key(&number, |field| field.number).ok().map(|at| &self.fields[at])
     }
 }
 
 impl Kind {
-    pub fn message(self) -> Option<usize> {
+    pub(super) fn message(self) -> Option<usize> {
         if let Kind::Message(index) | Kind::Group(index) = self { Some(index) } else { None }
     }
 
-    pub fn is_packable(self) -> bool {
+    pub(super) fn is_packable(self) -> bool {
         !matches!(self, Kind::String | Kind::Bytes | Kind::Message(_) | Kind::Group(_))
     }
 }

@@ -28,19 +28,19 @@ pub(super) struct Fault {
 }
 
 impl Fault {
-    pub fn new(reason: impl Into<String>) -> Fault {
+    pub(super) fn new(reason: impl Into<String>) -> Fault {
         Fault { path: String::new(), reason: reason.into() }
     }
 
-    pub fn in_field(self, name: &str) -> Fault {
+    pub(super) fn in_field(self, name: &str) -> Fault {
         Fault { path: format!(".{name}{}", self.path), ..self }
     }
 
-    pub fn in_item(self, key: impl std::fmt::Display) -> Fault {
+    pub(super) fn in_item(self, key: impl std::fmt::Display) -> Fault {
         Fault { path: format!("[{key}]{}", self.path), ..self }
     }
 
-    pub fn into_error(self, model: &Model, message: usize) -> Error {
+    pub(super) fn into_error(self, model: &Model, message: usize) -> Error {
         Error::InvalidRecord(format!("{}{}: {}", model.short_name(message), excerpt(&self.path), self.reason))
     }
 }
@@ -52,17 +52,17 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    pub fn for_input(bytes: usize) -> Budget {
+    pub(super) fn for_input(bytes: usize) -> Budget {
         Budget { bytes_left: bytes.saturating_mul(2 * VALUE_BYTES).saturating_add(64 << 20), depth: 0 }
     }
 
-    pub fn spend(&mut self, values: usize, text_bytes: usize) -> Outcome<()> {
+    pub(super) fn spend(&mut self, values: usize, text_bytes: usize) -> Outcome<()> {
         let left = self.bytes_left.checked_sub(values * VALUE_BYTES + text_bytes);
         self.bytes_left = left.ok_or_else(|| Fault::new("the record is too large with its default values"))?;
         Ok(())
     }
 
-    pub fn enter(&mut self, field_count: usize) -> Outcome<()> {
+    pub(super) fn enter(&mut self, field_count: usize) -> Outcome<()> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
             return Err(Fault::new(format!("the record is nested more than {DEPTH_MAX} levels deep")));
@@ -70,7 +70,7 @@ impl Budget {
         self.spend(field_count, 0)
     }
 
-    pub fn leave(&mut self) {
+    pub(super) fn leave(&mut self) {
         self.depth -= 1;
     }
 }

@@ -137,7 +137,7 @@ impl<'a> Item<'a> {
         })
     }
 
-    pub fn zero(model: &Model, kind: Kind) -> Item<'a> {
+    pub(super) fn zero(model: &Model, kind: Kind) -> Item<'a> {
         match kind {
             Kind::Bool => Item::Bool(false),
             Kind::Int32 | Kind::UInt32 | Kind::SInt32 | Kind::Fixed32 | Kind::SFixed32 => Item::Small(0),
@@ -168,7 +168,7 @@ pub(super) struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    pub fn split(
+    pub(super) fn split(
         model: &'a Model,
         message: &Message,
         parts: &[&'a [u8]],
@@ -203,7 +203,7 @@ impl<'a> Fields<'a> {
         self.entries[first..].iter().take_while(move |entry| entry.0 == number).map(|entry| entry.1)
     }
 
-    pub fn content(&self, field: &Field) -> Outcome<Content<'a>> {
+    pub(super) fn content(&self, field: &Field) -> Outcome<Content<'a>> {
         Ok(match field.label {
             Label::Implicit => Content::One(self.or_zero(field)?),
             Label::Optional => self.one(field)?.map_or(Content::Absent, Content::One),
@@ -215,7 +215,7 @@ impl<'a> Fields<'a> {
         })
     }
 
-    pub fn or_zero(&self, field: &Field) -> Outcome<Item<'a>> {
+    pub(super) fn or_zero(&self, field: &Field) -> Outcome<Item<'a>> {
         Ok(self.one(field)?.unwrap_or_else(|| Item::zero(self.model, field.kind)))
     }
 
@@ -230,7 +230,7 @@ impl<'a> Fields<'a> {
         Ok(found)
     }
 
-    pub fn list(&self, field: &Field) -> Outcome<Vec<Item<'a>>> {
+    pub(super) fn list(&self, field: &Field) -> Outcome<Vec<Item<'a>>> {
         let mut items = Vec::new();
         for raw in self.raw(field) {
             match raw {
@@ -266,7 +266,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Of a `Timestamp` or a `Duration`.
-    pub fn seconds_and_nanos(&self, message: &Message) -> Outcome<(i64, i32)> {
+    pub(super) fn seconds_and_nanos(&self, message: &Message) -> Outcome<(i64, i32)> {
         match (self.or_zero(&message.fields[0])?, self.or_zero(&message.fields[1])?) {
             (Item::Int(seconds), Item::Small(nanos)) => Ok((seconds, nanos as i32)),
             _ => Err(Fault::new("the message does not have seconds and nanoseconds")),

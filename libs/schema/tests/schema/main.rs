@@ -2,10 +2,10 @@
 
 mod avro_corpus;
 #[path = "../../../../tests/fuzz/src/avro_targets.rs"]
-mod avro_targets;
+pub mod avro_targets;
 mod json_corpus;
 #[path = "../../../../tests/fuzz/src/json_schema_targets.rs"]
-mod json_schema_targets;
+pub mod json_schema_targets;
 mod protobuf_corpus;
 #[path = "../../../../tests/fuzz/src/protobuf_targets.rs"]
-mod protobuf_targets;
+pub mod protobuf_targets;

@@ -18,7 +18,7 @@ pub(crate) enum ServerVerifier {
 }
 
 impl ServerVerifier {
-    pub fn into_builder(self) -> ConfigBuilder<ClientConfig, WantsClientCert> {
+    pub(crate) fn into_builder(self) -> ConfigBuilder<ClientConfig, WantsClientCert> {
         ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .expect("ring supports TLS 1.3")

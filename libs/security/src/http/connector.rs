@@ -41,11 +41,11 @@ struct Resolver {
 type Pending<T, E> = Pin<Box<dyn Future<Output = Result<T, E>> + Send>>;
 
 impl Connector {
-    pub fn new(settings: Settings) -> Connector {
+    pub(super) fn new(settings: Settings) -> Connector {
         Connector(Arc::new(Shared { settings, tls: OnceCell::new() }))
     }
 
-    pub fn settings(&self) -> &Settings {
+    pub(super) fn settings(&self) -> &Settings {
         &self.0.settings
     }
 

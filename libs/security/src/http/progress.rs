@@ -44,18 +44,18 @@ struct Progress {
 }
 
 impl Watch {
-    pub fn new(connection: CaptureConnection, patience: Duration, upload: Option<Upload>) -> Watch {
+    pub(super) fn new(connection: CaptureConnection, patience: Duration, upload: Option<Upload>) -> Watch {
         let progress = Progress::new(patience);
         Watch { connection, timer: Box::pin(sleep(progress.interval)), progress, upload, has_response: false }
     }
 
-    pub fn note_response(&mut self) {
+    pub(super) fn note_response(&mut self) {
         self.has_response = true;
         self.upload = None;
         self.progress.quiet_time = Duration::ZERO;
     }
 
-    pub fn poll_stall(&mut self, context: &mut Context<'_>) -> Poll<Error> {
+    pub(super) fn poll_stall(&mut self, context: &mut Context<'_>) -> Poll<Error> {
         loop {
             ready!(self.timer.as_mut().poll(context));
             self.timer.as_mut().reset(Instant::now() + self.progress.interval);
@@ -92,7 +92,7 @@ impl Drop for Watch {
 
 impl Upload {
     /// `None` without a body.
-    pub fn begin(bytes: u64, count: &Arc<AtomicU64>) -> Option<Upload> {
+    pub(super) fn begin(bytes: u64, count: &Arc<AtomicU64>) -> Option<Upload> {
         (bytes > 0).then(|| {
             count.fetch_add(1, Ordering::Relaxed);
             Upload { bytes, count: Arc::clone(count) }

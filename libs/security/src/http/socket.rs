@@ -42,21 +42,21 @@ struct Counted {
 }
 
 impl Stream {
-    pub fn new(stream: TcpStream) -> Stream {
+    pub(super) fn new(stream: TcpStream) -> Stream {
         let counted = Arc::new(Mutex::new(Counted { stream, passed_bytes: 0 }));
         let meter = Meter(Arc::downgrade(&counted));
         Stream::layered(Socket(counted), meter)
     }
 
     /// `io` runs over the socket of `meter`.
-    pub fn layered(io: impl Io + 'static, meter: Meter) -> Stream {
+    pub(super) fn layered(io: impl Io + 'static, meter: Meter) -> Stream {
         Stream { io: Box::new(io), meter, is_proxied: false }
     }
 }
 
 impl Meter {
     /// `None` if the socket is closed.
-    pub fn read(&self) -> Option<Reading> {
+    pub(super) fn read(&self) -> Option<Reading> {
         let counted = self.0.upgrade()?;
         let counted = lock(&counted);
         // A write returns when the kernel has the bytes, and the kernel takes megabytes ahead of a slow link.
@@ -65,7 +65,7 @@ impl Meter {
     }
 
     /// Fails the socket's reads and writes, and has the kernel discard what it has not sent.
-    pub fn abort(&self) {
+    pub(super) fn abort(&self) {
         let Some(counted) = self.0.upgrade() else { return };
         let counted = lock(&counted);
         let socket = SockRef::from(&counted.stream);

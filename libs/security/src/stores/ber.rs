@@ -7,31 +7,31 @@ use crate::der::{INTEGER, OBJECT_IDENTIFIER, OCTET_STRING, SEQUENCE};
 pub(super) struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn is_at(&self, tag: u8) -> bool {
+    pub(super) fn is_at(&self, tag: u8) -> bool {
         self.0.first() == Some(&tag)
     }
 
     /// The contents of the next element, which must have this tag.
-    pub fn enter(&mut self, tag: u8) -> Result<Reader<'a>, StoreError> {
+    pub(super) fn enter(&mut self, tag: u8) -> Result<Reader<'a>, StoreError> {
         if self.is_at(tag) { self.take(DEPTH_MAX).map(Reader).ok_or(Malformed) } else { Err(Malformed) }
     }
 
     /// A sequence that starts with an object identifier: the identifier, and the other elements.
-    pub fn identified(&mut self) -> Result<(&'a [u8], Reader<'a>), StoreError> {
+    pub(super) fn identified(&mut self) -> Result<(&'a [u8], Reader<'a>), StoreError> {
         let mut fields = self.enter(SEQUENCE)?;
         Ok((fields.enter(OBJECT_IDENTIFIER)?.0, fields))
     }
 
-    pub fn integer(&mut self) -> Result<u32, StoreError> {
+    pub(super) fn integer(&mut self) -> Result<u32, StoreError> {
         number(self.enter(INTEGER)?.0).ok_or(Malformed)
     }
 
     /// An octet string with this tag, whole or in pieces.
-    pub fn octets(&mut self, tag: u8) -> Result<Vec<u8>, StoreError> {
+    pub(super) fn octets(&mut self, tag: u8) -> Result<Vec<u8>, StoreError> {
         if self.is_at(tag) {
             return Ok(self.enter(tag)?.0.to_vec());
         }

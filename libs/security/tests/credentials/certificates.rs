@@ -12,10 +12,10 @@ use thalweg_security::subject::{Subject, now};
 use thalweg_security::tls::{Identity, ServerFiles};
 
 /// `root` signed `policy`, which signed `issuing`, which signed `leaf`.
-pub struct Company(pub tempfile::TempDir);
+pub(crate) struct Company(pub tempfile::TempDir);
 
 impl Company {
-    pub fn new() -> Company {
+    pub(crate) fn new() -> Company {
         let company = Company(tempfile::tempdir().unwrap());
         company.issue("root", "-days 400");
         company.issue("policy", "-days 300 -CA root.pem -CAkey root.key");
@@ -24,7 +24,7 @@ impl Company {
         company
     }
 
-    pub fn issue(&self, name: &str, flags: &str) {
+    pub(crate) fn issue(&self, name: &str, flags: &str) {
         let key = format!("-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key");
         self.openssl(&format!("req -x509 {key} -subj /CN={name} -out {name}.pem {flags}"));
     }
@@ -35,22 +35,22 @@ impl Company {
         );
     }
 
-    pub fn openssl(&self, line: &str) {
+    pub(crate) fn openssl(&self, line: &str) {
         let ran = Command::new("openssl").current_dir(self.0.path()).args(line.split(' ')).output().unwrap();
         assert!(ran.status.success(), "{line}: {ran:?}");
     }
 
-    pub fn cat(&self, names: &str) -> String {
+    pub(crate) fn cat(&self, names: &str) -> String {
         names.split(' ').map(|name| fs::read_to_string(self.0.path().join(name)).unwrap()).collect()
     }
 
-    pub fn file(&self, contents: impl AsRef<[u8]>) -> PathBuf {
+    pub(crate) fn file(&self, contents: impl AsRef<[u8]>) -> PathBuf {
         let path = self.0.path().join("file");
         fs::write(&path, contents).unwrap();
         path
     }
 
-    pub fn trust(&self, names: &str) -> Trust {
+    pub(crate) fn trust(&self, names: &str) -> Trust {
         Trust::load(&self.file(self.cat(names))).unwrap()
     }
 

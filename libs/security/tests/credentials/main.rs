@@ -4,6 +4,6 @@ mod certificates;
 mod corpus;
 mod issuers;
 #[path = "../../../../tests/fuzz/src/security_targets.rs"]
-mod security_targets;
+pub mod security_targets;
 mod servers;
 mod stores;

@@ -12,7 +12,7 @@ use thalweg_security::tls::provider;
 use crate::certificates::Company;
 
 /// The server has `server.pem` and `leaf.key`. Both versions of TLS must agree.
-pub fn connect(company: &Company, mut stores: ClientStores, host: &'static str) -> Result<(), String> {
+pub(crate) fn connect(company: &Company, mut stores: ClientStores, host: &'static str) -> Result<(), String> {
     let chain = CertificateDer::pem_slice_iter(company.cat("server.pem").as_bytes()).map(Result::unwrap).collect();
     let key = PrivateKeyDer::from_pem_slice(company.cat("leaf.key").as_bytes()).unwrap();
     let key = CertifiedKey::new(chain, provider().key_provider.load_private_key(key).unwrap());
@@ -38,7 +38,7 @@ pub fn connect(company: &Company, mut stores: ClientStores, host: &'static str) 
     new
 }
 
-pub fn trusting(company: &Company, file: &str, accepts_any_name: bool) -> ClientStores {
+pub(crate) fn trusting(company: &Company, file: &str, accepts_any_name: bool) -> ClientStores {
     ClientStores::from_pem(Some(&company.cat(file)), None, accepts_any_name)
 }
 

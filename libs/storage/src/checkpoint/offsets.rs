@@ -20,7 +20,7 @@ pub struct OffsetCheckpoint {
 }
 
 /// A line of a checkpoint file: the topic's name, the partition, the offset.
-pub type OffsetLine<'a> = (&'a str, PartitionIndex, Offset);
+pub(crate) type OffsetLine<'a> = (&'a str, PartitionIndex, Offset);
 
 impl OffsetCheckpoint {
     pub fn new() -> OffsetCheckpoint {

@@ -46,7 +46,7 @@ pub(super) enum Filtered {
 }
 
 impl Filter {
-    pub fn new(
+    pub(super) fn new(
         rules: CleaningRules,
         mapping: Mapping,
         producers: ProducerBatches,
@@ -57,7 +57,7 @@ impl Filter {
     }
 
     /// Filters a verified batch. A rewritten batch is left in `out`.
-    pub fn apply(
+    pub(super) fn apply(
         &mut self,
         header: &BatchHeader,
         bytes: &[u8],
@@ -98,7 +98,7 @@ impl Filter {
     }
 
     /// Whether [`Filter::apply`] would keep a record or the marker of a verified batch. Does not count as taking the batch.
-    pub fn keeps_any(&mut self, header: &BatchHeader, bytes: &[u8]) -> Result<bool, batch::BatchError> {
+    pub(super) fn keeps_any(&mut self, header: &BatchHeader, bytes: &[u8]) -> Result<bool, batch::BatchError> {
         if header.base_offset >= self.rules.dirty.end {
             return Ok(header.record_count > 0);
         }

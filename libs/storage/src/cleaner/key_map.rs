@@ -33,7 +33,7 @@ pub(super) struct HashedRecord {
 
 impl KeyMap {
     /// Takes less than `memory_bytes` if `offsets` cannot have that many keys.
-    pub fn new(offsets: &Range<Offset>, memory_bytes: usize) -> KeyMap {
+    pub(super) fn new(offsets: &Range<Offset>, memory_bytes: usize) -> KeyMap {
         let offset_count = usize::try_from(offsets.end.since(offsets.start)).unwrap_or(0);
         let word_count = offset_count.div_ceil(64).min(memory_bytes / BITMAP_DIVISOR / size_of::<u64>());
         let slots_max = (memory_bytes - word_count * size_of::<u64>()) / size_of::<u128>();
@@ -49,16 +49,16 @@ impl KeyMap {
         }
     }
 
-    pub fn key_count(&self) -> usize {
+    pub(super) fn key_count(&self) -> usize {
         self.key_count
     }
 
-    pub fn size_bytes(&self) -> usize {
+    pub(super) fn size_bytes(&self) -> usize {
         size_of_val(&*self.slots) + size_of_val(&*self.superseded)
     }
 
     /// Replaces `chunk` with the next few `records`; returns whether there were any.
-    pub fn hash_chunk<'a>(
+    pub(super) fn hash_chunk<'a>(
         &self,
         records: &mut impl Iterator<Item = Result<RawRecord<'a>, BatchError>>,
         needs_hash: impl Fn(Offset) -> bool,
@@ -77,7 +77,7 @@ impl KeyMap {
     }
 
     /// Records must come in the order of their offsets. Returns `false`, and changes nothing, if this one does not fit.
-    pub fn insert(&mut self, record: &HashedRecord) -> bool {
+    pub(super) fn insert(&mut self, record: &HashedRecord) -> bool {
         let Some(hash) = record.hash else { return true };
         let Ok(relative) = u32::try_from(record.offset.since(self.start)) else { return false };
         let mut entry = fingerprint(hash) << 32 | u128::from(relative);
@@ -102,18 +102,18 @@ impl KeyMap {
     }
 
     /// Whether [`KeyMap::is_superseded`] needs the hash of the record at `offset`.
-    pub fn needs_hash(&self, offset: Offset) -> bool {
+    pub(super) fn needs_hash(&self, offset: Offset) -> bool {
         self.key_count > 0 && self.bit(offset).is_none()
     }
 
-    pub fn is_superseded(&self, record: &HashedRecord) -> bool {
+    pub(super) fn is_superseded(&self, record: &HashedRecord) -> bool {
         let Some(hash) = record.hash else { return self.bit(record.offset) == Some(true) };
         let slot = self.slots[self.search(hash)];
         slot >> 32 == fingerprint(hash) && self.start.plus(i64::from(slot as u32)) > record.offset
     }
 
     /// `false` also if only the keys could tell.
-    pub fn are_all_superseded(&self, offsets: &Range<Offset>) -> bool {
+    pub(super) fn are_all_superseded(&self, offsets: &Range<Offset>) -> bool {
         (offsets.start.0..offsets.end.0).all(|offset| self.bit(Offset(offset)) == Some(true))
     }
 

@@ -24,7 +24,7 @@ pub(super) struct Mapping {
 }
 
 impl Mapping {
-    pub fn build(
+    pub(super) fn build(
         log: &LogSnapshot,
         offsets: Range<Offset>,
         mut aborted: Vec<AbortedTxn>,
@@ -61,7 +61,7 @@ impl Mapping {
         }
     }
 
-    pub fn kind_of(&self, header: &BatchHeader) -> BatchKind {
+    pub(super) fn kind_of(&self, header: &BatchHeader) -> BatchKind {
         match self.aborted_txn(header) {
             _ if header.is_control() => BatchKind::Marker,
             Some(_) => BatchKind::Aborted,
@@ -70,7 +70,7 @@ impl Mapping {
     }
 
     /// The aborted transaction that a batch or marker belongs to.
-    pub fn aborted_txn(&self, header: &BatchHeader) -> Option<AbortedTxn> {
+    pub(super) fn aborted_txn(&self, header: &BatchHeader) -> Option<AbortedTxn> {
         if !header.is_transactional() {
             return None;
         }

@@ -46,7 +46,7 @@ pub(crate) struct CleanedFile {
 }
 
 impl Output {
-    pub fn create(
+    pub(super) fn create(
         partition_dir: &Arc<PartitionDir>,
         dir: &Arc<DirState>,
         base_offset: Offset,
@@ -66,7 +66,7 @@ impl Output {
         })
     }
 
-    pub fn append(&mut self, batch: &[u8], mapping: &Mapping, meter: &mut Meter<'_>) -> Result<(), JobError> {
+    pub(super) fn append(&mut self, batch: &[u8], mapping: &Mapping, meter: &mut Meter<'_>) -> Result<(), JobError> {
         let (base_offset, position) = (self.files.base_offset, self.files.size);
         let header = BatchHeader::read(batch).map_err(|error| uncleanable(base_offset, error))?;
         let size = u32::try_from(u64::from(position) + batch.len() as u64);
@@ -83,7 +83,11 @@ impl Output {
     }
 
     /// Makes the files and their names durable. The segment keeps the `modified` time of its sources, which retention uses.
-    pub fn finish(mut self, modified: Option<Timestamp>, meter: &mut Meter<'_>) -> Result<CleanedFiles, JobError> {
+    pub(super) fn finish(
+        mut self,
+        modified: Option<Timestamp>,
+        meter: &mut Meter<'_>,
+    ) -> Result<CleanedFiles, JobError> {
         self.write(meter)?;
         if let Some(modified) = modified {
             // Some file systems refuse this. The segment then only looks younger.

@@ -22,7 +22,7 @@ pub(super) struct ProducerBatches {
 }
 
 impl ProducerBatches {
-    pub fn of(state: &ProducerState, high_watermark: Offset) -> ProducerBatches {
+    pub(super) fn of(state: &ProducerState, high_watermark: Offset) -> ProducerBatches {
         let mut found = ProducerBatches::default();
         for (id, producer) in &state.producers {
             found
@@ -39,7 +39,7 @@ impl ProducerBatches {
         found
     }
 
-    pub fn contains(&self, header: &BatchHeader, batch: &[u8]) -> bool {
+    pub(super) fn contains(&self, header: &BatchHeader, batch: &[u8]) -> bool {
         let reaches = |epoch: &i32| parse_marker(batch).is_some_and(|marker| marker.coordinator_epoch >= *epoch);
         self.last_offsets.binary_search(&header.last_offset()).is_ok()
             || (header.is_control() && self.marker_epochs.get(&header.producer_id).is_some_and(reaches))

@@ -27,7 +27,7 @@ pub(super) struct Source<'a> {
 
 impl<'a> Source<'a> {
     /// Opens segment `number` at a batch that begins at or before `from`.
-    pub fn open(log: &'a LogSnapshot, number: usize, from: Offset) -> Result<Source<'a>, JobError> {
+    pub(super) fn open(log: &'a LogSnapshot, number: usize, from: Offset) -> Result<Source<'a>, JobError> {
         let (segment, end) = &log.segments[number];
         let base_offset = segment.base_offset;
         let unreadable = |error| log.unreadable(base_offset, base_offset, error);
@@ -39,7 +39,7 @@ impl<'a> Source<'a> {
     }
 
     /// The next batch with its bytes, verified.
-    pub fn next(&mut self, meter: &mut Meter<'_>) -> Result<Option<(FoundBatch, &[u8])>, JobError> {
+    pub(super) fn next(&mut self, meter: &mut Meter<'_>) -> Result<Option<(FoundBatch, &[u8])>, JobError> {
         let (position, size) = (self.position, u64::from(self.end.size));
         if position == size {
             self.log.check_end(self.next_offset, self.end).map_err(|detail| self.damaged(detail))?;

@@ -74,14 +74,14 @@ pub(crate) struct Horizons(Vec<(Offset, Timestamp)>);
 
 impl Horizons {
     /// Batches come in the order of their offsets.
-    pub fn add(&mut self, end: Offset, horizon: Timestamp) {
+    pub(crate) fn add(&mut self, end: Offset, horizon: Timestamp) {
         if self.0.last().is_none_or(|(_, earliest)| horizon < *earliest) {
             self.0.truncate(HORIZON_COUNT_MAX - 1);
             self.0.push((end, horizon));
         }
     }
 
-    pub fn status(&self, input: &CleanerInput) -> Tombstones {
+    pub(crate) fn status(&self, input: &CleanerInput) -> Tombstones {
         match self.0.iter().find(|(_, horizon)| *horizon <= input.now) {
             Some((end, _)) if *end <= input.removal_offset => Tombstones::Removable,
             Some((end, _)) => Tombstones::AwaitReplicas { offset: *end },

@@ -31,16 +31,16 @@ struct State {
 }
 
 impl CleanerCheckpoint {
-    pub fn new(disk: Arc<dyn Disk>, path: PathBuf, offsets: OffsetCheckpoint) -> CleanerCheckpoint {
+    pub(crate) fn new(disk: Arc<dyn Disk>, path: PathBuf, offsets: OffsetCheckpoint) -> CleanerCheckpoint {
         CleanerCheckpoint { disk, path, state: Mutex::new(State { offsets, is_lowering: false }) }
     }
 
-    pub fn offset(&self, tp: &TopicPartition) -> Offset {
+    pub(crate) fn offset(&self, tp: &TopicPartition) -> Offset {
         self.state().offsets.get(tp).unwrap_or(Offset::ZERO)
     }
 
     /// Does nothing once `is_void` is set. A writer sets it before it calls [`CleanerCheckpoint::lower`].
-    pub fn raise(&self, tp: &TopicPartition, offset: Offset, is_void: &AtomicBool) -> io::Result<()> {
+    pub(crate) fn raise(&self, tp: &TopicPartition, offset: Offset, is_void: &AtomicBool) -> io::Result<()> {
         let mut state = self.state();
         if is_void.load(Ordering::Acquire) {
             return Ok(());
@@ -50,7 +50,7 @@ impl CleanerCheckpoint {
     }
 
     /// Durable on return. Offset 0 removes the entry.
-    pub fn lower(&self, tp: &TopicPartition, offset: Offset) -> io::Result<()> {
+    pub(crate) fn lower(&self, tp: &TopicPartition, offset: Offset) -> io::Result<()> {
         let mut state = self.state();
         if offset == Offset::ZERO {
             state.is_lowering |= state.offsets.remove(tp);
@@ -62,7 +62,7 @@ impl CleanerCheckpoint {
     }
 
     /// Removes these entries. Durable on return.
-    pub fn forget(&self, partitions: &[TopicPartition]) -> io::Result<()> {
+    pub(crate) fn forget(&self, partitions: &[TopicPartition]) -> io::Result<()> {
         let mut state = self.state();
         for tp in partitions {
             state.is_lowering |= state.offsets.remove(tp);

@@ -63,7 +63,7 @@ struct Checkpoints {
 }
 
 impl DirState {
-    pub fn new(
+    pub(crate) fn new(
         disk: Arc<dyn Disk>,
         path: PathBuf,
         reserve_bytes: u64,
@@ -93,14 +93,14 @@ impl DirState {
         }
     }
 
-    pub fn is_offline(&self) -> bool {
+    pub(crate) fn is_offline(&self) -> bool {
         self.offline.load(Ordering::Acquire)
     }
 
     /// Takes the directory offline: after an error it is unknown what reached the disk, so nothing is retried.
     ///
     /// A file that was removed or shortened from outside is no disk failure. The operation fails, and only its log is affected.
-    pub fn fail(&self, what: &str, cause: &io::Error) {
+    pub(crate) fn fail(&self, what: &str, cause: &io::Error) {
         let is_missing = matches!(cause.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof);
         let is_readable = || self.disk.list(&self.path).err().is_none_or(|error| Shortage::of(&error).is_some());
         if is_missing && is_readable() && self.disk.check_pinned(&self.path).is_ok() {
@@ -117,20 +117,20 @@ impl DirState {
     }
 
     /// See [`DirState::doubtful`].
-    pub fn is_doubtful(&self) -> bool {
+    pub(crate) fn is_doubtful(&self) -> bool {
         self.doubtful.load(Ordering::Acquire)
     }
 
-    pub fn doubt(&self) {
+    pub(crate) fn doubt(&self) {
         self.doubtful.store(true, Ordering::Release);
     }
 
-    pub fn is_marked(&self) -> bool {
+    pub(crate) fn is_marked(&self) -> bool {
         *self.marked.lock()
     }
 
     /// Records the disk failure for the next run. It writes only a small new file, and retries no failed operation.
-    pub fn mark_failed(&self, cause: &str) -> io::Result<()> {
+    pub(crate) fn mark_failed(&self, cause: &str) -> io::Result<()> {
         let mut marked = self.marked.lock();
         if !*marked {
             failure_mark::write(&*self.disk, &self.path, None, cause)?;
@@ -140,7 +140,7 @@ impl DirState {
     }
 
     /// Removes the failure mark of an earlier run. A mark of this run stays.
-    pub fn forget_failure(&self) -> io::Result<()> {
+    pub(crate) fn forget_failure(&self) -> io::Result<()> {
         let mut marked = self.marked.lock();
         if self.is_offline() {
             return Ok(());
@@ -154,7 +154,7 @@ impl DirState {
     }
 
     /// Handles an I/O error: a shortage is noted and returned as it is; anything else goes to [`DirState::fail`].
-    pub fn open_error(&self, what: &str, cause: io::Error) -> OpenError {
+    pub(crate) fn open_error(&self, what: &str, cause: io::Error) -> OpenError {
         match Shortage::of(&cause) {
             Some(shortage) => {
                 self.space.note(shortage);
@@ -168,38 +168,38 @@ impl DirState {
     }
 
     /// As [`DirState::open_error`].
-    pub fn log_error(&self, what: &str, cause: io::Error) -> LogError {
+    pub(crate) fn log_error(&self, what: &str, cause: io::Error) -> LogError {
         let error = self.open_error(what, cause);
         if error.shortage().is_some() { LogError::Open(error) } else { LogError::LogDirOffline }
     }
 
-    pub fn append_error(&self, error: &LogError) -> AppendError {
+    pub(crate) fn append_error(&self, error: &LogError) -> AppendError {
         if error.shortage().is_some() { self.space.refusal() } else { AppendError::LogDirOffline }
     }
 
     /// Reserves space for `bytes` (REPLICATION G8).
-    pub fn reserve_space(&self, bytes: usize) -> Result<(), AppendError> {
+    pub(crate) fn reserve_space(&self, bytes: usize) -> Result<(), AppendError> {
         self.space.take(bytes).map_err(|cause| match Shortage::of(&cause) {
             Some(_) => self.space.refusal(),
             None => self.append_error(&self.log_error("checking the free space", cause)),
         })
     }
 
-    pub fn recovery_point(&self, tp: &TopicPartition) -> Option<Offset> {
+    pub(crate) fn recovery_point(&self, tp: &TopicPartition) -> Option<Offset> {
         self.checkpoints().recovery_points.get(tp)
     }
 
-    pub fn log_start(&self, tp: &TopicPartition) -> Option<Offset> {
+    pub(crate) fn log_start(&self, tp: &TopicPartition) -> Option<Offset> {
         self.checkpoints().log_starts.get(tp)
     }
 
     /// Whether a log of this partition is open; two writers would destroy each other's bytes.
-    pub fn is_open(&self, tp: &TopicPartition) -> bool {
+    pub(crate) fn is_open(&self, tp: &TopicPartition) -> bool {
         self.checkpoints().open.contains_key(tp)
     }
 
     /// The partitions that have a recovery point and no open log.
-    pub fn closed_partitions(&self) -> Vec<TopicPartition> {
+    pub(crate) fn closed_partitions(&self) -> Vec<TopicPartition> {
         let checkpoints = self.checkpoints();
         let named = checkpoints
             .recovery_points
@@ -208,12 +208,12 @@ impl DirState {
         named.filter(|tp| !checkpoints.open.contains_key(tp)).collect()
     }
 
-    pub fn register(&self, tp: &TopicPartition, view: &Arc<ReadView>) {
+    pub(crate) fn register(&self, tp: &TopicPartition, view: &Arc<ReadView>) {
         self.checkpoints().open.insert(tp.clone(), Arc::clone(view));
     }
 
     /// Unregisters a log. The next checkpoint still has its offsets.
-    pub fn unregister(&self, tp: &TopicPartition) {
+    pub(crate) fn unregister(&self, tp: &TopicPartition) {
         let mut checkpoints = self.checkpoints();
         if let Some(view) = checkpoints.open.remove(tp) {
             checkpoints.note(tp, &view);
@@ -221,7 +221,7 @@ impl DirState {
     }
 
     /// Forgets all that is stored under these names, durably, so that no later partition inherits it. Writes each file once at most.
-    pub fn forget(&self, partitions: &[TopicPartition]) -> io::Result<()> {
+    pub(crate) fn forget(&self, partitions: &[TopicPartition]) -> io::Result<()> {
         let cleaned = self.cleaned.forget(partitions);
         let mut checkpoints = self.checkpoints();
         for tp in partitions {
@@ -238,11 +238,11 @@ impl DirState {
         if checkpoints.are_points_unsaved { self.write(&mut checkpoints) } else { Ok(()) }
     }
 
-    pub fn high_watermark(&self, tp: &TopicPartition) -> Option<Offset> {
+    pub(crate) fn high_watermark(&self, tp: &TopicPartition) -> Option<Offset> {
         self.checkpoints().high_watermarks.get(tp)
     }
 
-    pub fn replace_high_watermarks(&self, current: impl FnOnce() -> OffsetCheckpoint) -> io::Result<()> {
+    pub(crate) fn replace_high_watermarks(&self, current: impl FnOnce() -> OffsetCheckpoint) -> io::Result<()> {
         let mut checkpoints = self.checkpoints();
         checkpoints.high_watermarks = current();
         self.write_high_watermarks(&mut checkpoints)
@@ -256,13 +256,13 @@ impl DirState {
     }
 
     /// Writes recovery points and log starts of every open log, and keeps those of the others.
-    pub fn checkpoint(&self) -> io::Result<()> {
+    pub(crate) fn checkpoint(&self) -> io::Result<()> {
         self.write(&mut self.checkpoints())
     }
 
     /// Call it before committed records are truncated. Otherwise the records that replace them would count as committed
     /// after a restart.
-    pub fn lower_high_watermark(&self, tp: &TopicPartition, offset: Offset) -> io::Result<()> {
+    pub(crate) fn lower_high_watermark(&self, tp: &TopicPartition, offset: Offset) -> io::Result<()> {
         let mut checkpoints = self.checkpoints();
         if checkpoints.high_watermarks.get(tp).is_none_or(|high_watermark| high_watermark <= offset) {
             return Ok(());
@@ -274,7 +274,7 @@ impl DirState {
     /// Makes sure that the stored recovery point is not above `offset`, before a log is cut there.
     ///
     /// The view must show the lower flushed offset already: the next writer of the file reads it there.
-    pub fn lower_recovery_point(&self, tp: &TopicPartition, offset: Offset) -> io::Result<()> {
+    pub(crate) fn lower_recovery_point(&self, tp: &TopicPartition, offset: Offset) -> io::Result<()> {
         let mut checkpoints = self.checkpoints();
         if !checkpoints.are_points_unsaved && checkpoints.recovery_points.get(tp).is_none_or(|point| point <= offset) {
             return Ok(());

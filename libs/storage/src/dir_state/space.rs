@@ -27,13 +27,13 @@ pub(crate) struct FreeSpace {
 }
 
 impl FreeSpace {
-    pub fn new(disk: Arc<dyn Disk>, path: PathBuf, reserve_bytes: u64) -> FreeSpace {
+    pub(crate) fn new(disk: Arc<dyn Disk>, path: PathBuf, reserve_bytes: u64) -> FreeSpace {
         let (allowance, wanted_bytes, needs_probe, refused) = Default::default();
         FreeSpace { disk, path, reserve_bytes, allowance, wanted_bytes, needs_probe, refused }
     }
 
     /// Reserves space for `bytes`; checks the disk only now and then.
-    pub fn take(&self, bytes: usize) -> io::Result<()> {
+    pub(crate) fn take(&self, bytes: usize) -> io::Result<()> {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         if self.allowance.fetch_sub(bytes, Ordering::Relaxed) >= bytes {
             return Ok(());
@@ -49,7 +49,7 @@ impl FreeSpace {
     }
 
     /// The free bytes beyond the reserve.
-    pub fn spare_bytes(&self) -> io::Result<u64> {
+    pub(crate) fn spare_bytes(&self) -> io::Result<u64> {
         Ok(self.disk.free_bytes(&self.path)?.saturating_sub(self.reserve_bytes))
     }
 
@@ -66,19 +66,19 @@ impl FreeSpace {
 
     /// The free bytes that the cleaner must leave. It stays clear of the reserve, so that it causes no refused append. If the disk
     /// is nearly full already it may use half of the reserve, because cleaning is how a compacted log frees space.
-    pub fn cleaner_floor(&self) -> io::Result<u64> {
+    pub(crate) fn cleaner_floor(&self) -> io::Result<u64> {
         let reserve = self.reserve_bytes;
         let is_nearly_full = self.disk.free_bytes(&self.path)? < reserve.saturating_add(reserve / 4);
         Ok(if is_nearly_full { reserve / 2 } else { reserve.saturating_add(reserve / 8) })
     }
 
     /// Markers may use most of the reserve: an open transaction holds back readers, its producer and the cleaner.
-    pub fn admits_marker(&self) -> bool {
+    pub(crate) fn admits_marker(&self) -> bool {
         self.disk.free_bytes(&self.path).is_ok_and(|free_bytes| free_bytes > self.reserve_bytes / 4)
     }
 
     /// Notes that an operation was refused.
-    pub fn note(&self, shortage: Shortage) {
+    pub(crate) fn note(&self, shortage: Shortage) {
         *self.refused.lock() = Some(shortage);
         if shortage == Shortage::Space {
             self.needs_probe.store(true, Ordering::Relaxed);
@@ -87,7 +87,7 @@ impl FreeSpace {
     }
 
     /// The shortage that exists now, or that refused an operation since the last call.
-    pub fn poll(&self) -> Option<Shortage> {
+    pub(crate) fn poll(&self) -> Option<Shortage> {
         let refused = self.refused.lock().take();
         let checked = self.require(self.wanted_bytes.load(Ordering::Relaxed).max(1)).and_then(|_| {
             self.wanted_bytes.store(0, Ordering::Relaxed);
@@ -100,7 +100,7 @@ impl FreeSpace {
     }
 
     /// Checks that a new file can be written and a few more opened.
-    pub fn probe(&self) -> io::Result<()> {
+    pub(crate) fn probe(&self) -> io::Result<()> {
         let path = self.path.join(PROBE);
         let open = |_| self.disk.open(&path, OpenMode::CreateOrWrite);
         let files: io::Result<Vec<_>> = (0..PROBE_DESCRIPTOR_COUNT).map(open).collect();
@@ -110,7 +110,7 @@ impl FreeSpace {
         written.inspect(|()| self.needs_probe.store(false, Ordering::Relaxed))
     }
 
-    pub fn refusal(&self) -> AppendError {
+    pub(crate) fn refusal(&self) -> AppendError {
         let free_bytes = self.disk.free_bytes(&self.path).unwrap_or(0);
         AppendError::DiskFull { free_bytes, reserve_bytes: self.reserve_bytes }
     }

@@ -29,24 +29,24 @@ pub(crate) struct UnsavedEpochs {
 }
 
 impl EpochFile {
-    pub fn new(partition_dir: Arc<PartitionDir>) -> EpochFile {
+    pub(crate) fn new(partition_dir: Arc<PartitionDir>) -> EpochFile {
         EpochFile { partition_dir, cuts: Mutex::new(Some(0)) }
     }
 
     /// To be saved on another thread.
-    pub fn unsaved(self: &Arc<Self>, epochs: LeaderEpochs) -> UnsavedEpochs {
+    pub(crate) fn unsaved(self: &Arc<Self>, epochs: LeaderEpochs) -> UnsavedEpochs {
         UnsavedEpochs { file: Arc::clone(self), epochs, cuts: *self.lock() }
     }
 
     /// Blocks other writers while it is held. The epochs that they took earlier are outdated afterwards.
-    pub fn cut(&self) -> MutexGuard<'_, Option<u64>> {
+    pub(crate) fn cut(&self) -> MutexGuard<'_, Option<u64>> {
         let mut cuts = self.lock();
         *cuts = cuts.map(|cuts| cuts + 1);
         cuts
     }
 
     /// Stops all writes, because the directory may soon belong to another log.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         *self.lock() = None;
     }
 
@@ -58,7 +58,7 @@ impl EpochFile {
 
 impl UnsavedEpochs {
     /// Durable on return, unless the log was truncated or closed meanwhile.
-    pub fn save(&self) -> io::Result<()> {
+    pub(crate) fn save(&self) -> io::Result<()> {
         let cuts = self.file.lock();
         if cuts.is_none() || *cuts != self.cuts {
             return Ok(());

@@ -21,7 +21,7 @@ pub(crate) struct IndexBuilder {
 
 impl IndexBuilder {
     /// For an empty segment.
-    pub fn new() -> IndexBuilder {
+    pub(crate) fn new() -> IndexBuilder {
         IndexBuilder {
             last_position: 0,
             max: TimeOffset { timestamp: Timestamp::NONE, relative_offset: 0 },
@@ -32,7 +32,7 @@ impl IndexBuilder {
     }
 
     /// For a segment whose last entries are these.
-    pub fn resume(last: OffsetPosition, last_time: Option<TimeOffset>) -> IndexBuilder {
+    pub(crate) fn resume(last: OffsetPosition, last_time: Option<TimeOffset>) -> IndexBuilder {
         let mut builder = IndexBuilder::new();
         builder.last_position = last.position;
         if let Some(time) = last_time {
@@ -43,7 +43,7 @@ impl IndexBuilder {
     }
 
     /// Adds the batch at `position`, which ends at `relative_offset`.
-    pub fn add(&mut self, position: u32, relative_offset: u32, max_timestamp: Timestamp, interval: u32) {
+    pub(crate) fn add(&mut self, position: u32, relative_offset: u32, max_timestamp: Timestamp, interval: u32) {
         if max_timestamp > self.max.timestamp {
             self.max = TimeOffset { timestamp: max_timestamp, relative_offset };
         }
@@ -55,11 +55,11 @@ impl IndexBuilder {
     }
 
     /// The segment is closed: its largest timestamp gets an entry.
-    pub fn seal(&mut self) {
+    pub(crate) fn seal(&mut self) {
         self.add_time();
     }
 
-    pub fn take_entries(&mut self) -> (Vec<OffsetPosition>, Vec<TimeOffset>) {
+    pub(crate) fn take_entries(&mut self) -> (Vec<OffsetPosition>, Vec<TimeOffset>) {
         (std::mem::take(&mut self.offset_entries), std::mem::take(&mut self.time_entries))
     }
 

@@ -27,7 +27,7 @@ pub(crate) struct EntryFile {
 
 impl EntryFile {
     /// A file whose length has not been read yet.
-    pub fn unopened(
+    pub(crate) fn unopened(
         partition_dir: &Arc<PartitionDir>,
         base_offset: Offset,
         suffix: &'static str,
@@ -44,7 +44,7 @@ impl EntryFile {
     }
 
     /// See [`crate::segment::Segment::adopt`].
-    pub fn adopt(&self, file_of: impl Fn(&str) -> Option<Arc<dyn DiskFile>>) -> io::Result<()> {
+    pub(crate) fn adopt(&self, file_of: impl Fn(&str) -> Option<Arc<dyn DiskFile>>) -> io::Result<()> {
         match file_of(self.suffix) {
             Some(file) => self.file.adopt(&self.partition_dir, self.base_offset, self.suffix, file),
             None => self.count.store(0, Ordering::Release),
@@ -53,7 +53,7 @@ impl EntryFile {
     }
 
     /// How many entries there are. A file that does not exist has none.
-    pub fn count(&self) -> io::Result<u32> {
+    pub(crate) fn count(&self) -> io::Result<u32> {
         let count = self.count.load(Ordering::Acquire);
         if count != UNKNOWN {
             return Ok(count);
@@ -68,13 +68,13 @@ impl EntryFile {
     }
 
     /// The file's suffix and the bytes of its published entries; 0 if they were never counted.
-    pub fn known_len(&self) -> (&'static str, u64) {
+    pub(crate) fn known_len(&self) -> (&'static str, u64) {
         let count = self.count.load(Ordering::Acquire);
         (self.suffix, if count == UNKNOWN { 0 } else { u64::from(count) * u64::from(self.entry_len) })
     }
 
     /// Fills `buffer` with entries from number `first` on.
-    pub fn read(&self, first: u32, buffer: &mut [u8]) -> io::Result<()> {
+    pub(crate) fn read(&self, first: u32, buffer: &mut [u8]) -> io::Result<()> {
         let position = u64::from(first) * u64::from(self.entry_len);
         if self.file(OpenMode::Read)?.read_at(buffer, position)? == buffer.len() {
             return Ok(());
@@ -83,7 +83,7 @@ impl EntryFile {
     }
 
     /// Appends whole entries and publishes them. For the writer alone.
-    pub fn append(&self, entries: &[u8]) -> io::Result<()> {
+    pub(crate) fn append(&self, entries: &[u8]) -> io::Result<()> {
         let count = self.count()?;
         let position = u64::from(count) * u64::from(self.entry_len);
         self.file(OpenMode::CreateOrWrite)?.write_at(entries, position)?;
@@ -95,7 +95,7 @@ impl EntryFile {
     /// Makes the entries from number `first` on be exactly `entries`; returns whether the file had to change.
     ///
     /// Creates the file. For the writer alone, before readers know this file.
-    pub fn replace_from(&self, first: u32, entries: &[u8]) -> io::Result<bool> {
+    pub(crate) fn replace_from(&self, first: u32, entries: &[u8]) -> io::Result<bool> {
         let first_position = u64::from(first) * u64::from(self.entry_len);
         let len = first_position + entries.len() as u64;
         let count = u32::try_from(len / u64::from(self.entry_len)).unwrap_or(UNKNOWN - 1);
@@ -127,7 +127,7 @@ impl EntryFile {
     }
 
     /// Whether there is a file, and it ends with a whole entry.
-    pub fn is_whole(&self) -> io::Result<bool> {
+    pub(crate) fn is_whole(&self) -> io::Result<bool> {
         match self.file(OpenMode::Read) {
             Ok(file) => Ok(file.len()? % u64::from(self.entry_len) == 0),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -136,7 +136,7 @@ impl EntryFile {
     }
 
     /// Whether `follows` holds for each pair of neighbours among the first `count` entries.
-    pub fn is_ordered(&self, count: u32, follows: impl Fn(&[u8], &[u8]) -> bool) -> io::Result<bool> {
+    pub(crate) fn is_ordered(&self, count: u32, follows: impl Fn(&[u8], &[u8]) -> bool) -> io::Result<bool> {
         let entry_len = self.entry_len as usize;
         let mut last: Option<Vec<u8>> = None;
         let mut chunk = Vec::new();
@@ -160,11 +160,11 @@ impl EntryFile {
     }
 
     /// The file if it was opened for writing: what a flush has to sync.
-    pub fn opened(&self) -> Option<Arc<dyn DiskFile>> {
+    pub(crate) fn opened(&self) -> Option<Arc<dyn DiskFile>> {
         self.file.opened()
     }
 
-    pub fn release(&self) {
+    pub(crate) fn release(&self) {
         self.file.release();
     }
 

@@ -25,41 +25,41 @@ pub(crate) struct OffsetPosition {
 }
 
 impl OffsetIndex {
-    pub fn unopened(partition_dir: &Arc<PartitionDir>, base_offset: Offset) -> OffsetIndex {
+    pub(crate) fn unopened(partition_dir: &Arc<PartitionDir>, base_offset: Offset) -> OffsetIndex {
         OffsetIndex(EntryFile::unopened(partition_dir, base_offset, OFFSET_INDEX, ENTRY_LEN as u32))
     }
 
-    pub fn file(&self) -> &EntryFile {
+    pub(crate) fn file(&self) -> &EntryFile {
         &self.0
     }
 
     /// The last entry whose offset is at most `relative_offset`, with its number. The search begins at entry `near`.
-    pub fn lookup(&self, relative_offset: u32, near: u32) -> io::Result<Option<(u32, OffsetPosition)>> {
+    pub(crate) fn lookup(&self, relative_offset: u32, near: u32) -> io::Result<Option<(u32, OffsetPosition)>> {
         self.last_where(near, |entry| entry.relative_offset <= relative_offset)
     }
 
     /// The last entry whose position is at most `position`. The search begins at entry `near`.
-    pub fn lookup_position(&self, position: u32, near: u32) -> io::Result<Option<OffsetPosition>> {
+    pub(crate) fn lookup_position(&self, position: u32, near: u32) -> io::Result<Option<OffsetPosition>> {
         Ok(self.last_where(near, |entry| entry.position <= position)?.map(|(_, entry)| entry))
     }
 
     /// The number of the entry at `part / whole` of the file. It is the best start for a lookup, because entries are
     /// about evenly spaced.
-    pub fn number_at(&self, part: u32, whole: u32) -> io::Result<u32> {
+    pub(crate) fn number_at(&self, part: u32, whole: u32) -> io::Result<u32> {
         let count = self.0.count()?;
         let number = u64::from(count) * u64::from(part.min(whole)) / u64::from(whole.max(1));
         Ok(u32::try_from(number).unwrap_or(count))
     }
 
     /// Whether offsets and positions grow along the first `count` entries.
-    pub fn is_ordered(&self, count: u32) -> io::Result<bool> {
+    pub(crate) fn is_ordered(&self, count: u32) -> io::Result<bool> {
         self.0.is_ordered(count, |a, b| {
             let (a, b) = (decode(a), decode(b));
             a.relative_offset < b.relative_offset && a.position < b.position
         })
     }
 
-    pub fn append(&self, entries: &[OffsetPosition]) -> io::Result<()> {
+    pub(crate) fn append(&self, entries: &[OffsetPosition]) -> io::Result<()> {
         self.0.append(&encode(entries))
     }
 

@@ -25,15 +25,15 @@ pub(crate) struct TimeOffset {
 }
 
 impl TimeIndex {
-    pub fn unopened(partition_dir: &Arc<PartitionDir>, base_offset: Offset) -> TimeIndex {
+    pub(crate) fn unopened(partition_dir: &Arc<PartitionDir>, base_offset: Offset) -> TimeIndex {
         TimeIndex(EntryFile::unopened(partition_dir, base_offset, TIME_INDEX, ENTRY_LEN as u32))
     }
 
-    pub fn file(&self) -> &EntryFile {
+    pub(crate) fn file(&self) -> &EntryFile {
         &self.0
     }
 
-    pub fn last(&self) -> io::Result<Option<TimeOffset>> {
+    pub(crate) fn last(&self) -> io::Result<Option<TimeOffset>> {
         match self.0.count()? {
             0 => Ok(None),
             count => self.entry(count - 1).map(Some),
@@ -41,24 +41,24 @@ impl TimeIndex {
     }
 
     /// The last entry whose timestamp is below `timestamp`: everything up to its offset is older.
-    pub fn lookup_below(&self, timestamp: Timestamp) -> io::Result<Option<TimeOffset>> {
+    pub(crate) fn lookup_below(&self, timestamp: Timestamp) -> io::Result<Option<TimeOffset>> {
         Ok(self.last_where(|entry| entry.timestamp < timestamp)?.map(|(_, entry)| entry))
     }
 
     /// The last entry whose offset is at most `relative_offset`, with its number.
-    pub fn lookup_offset(&self, relative_offset: u32) -> io::Result<Option<(u32, TimeOffset)>> {
+    pub(crate) fn lookup_offset(&self, relative_offset: u32) -> io::Result<Option<(u32, TimeOffset)>> {
         self.last_where(|entry| entry.relative_offset <= relative_offset)
     }
 
     /// Whether timestamps and offsets grow along the first `count` entries.
-    pub fn is_ordered(&self, count: u32) -> io::Result<bool> {
+    pub(crate) fn is_ordered(&self, count: u32) -> io::Result<bool> {
         self.0.is_ordered(count, |a, b| {
             let (a, b) = (decode(a), decode(b));
             a.timestamp < b.timestamp && a.relative_offset < b.relative_offset
         })
     }
 
-    pub fn append(&self, entries: &[TimeOffset]) -> io::Result<()> {
+    pub(crate) fn append(&self, entries: &[TimeOffset]) -> io::Result<()> {
         self.0.append(&encode(entries))
     }
 

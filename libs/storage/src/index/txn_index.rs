@@ -39,7 +39,7 @@ pub struct AbortedTxn {
 }
 
 impl TxnIndex {
-    pub fn unopened(partition_dir: &Arc<PartitionDir>, base_offset: Offset) -> TxnIndex {
+    pub(crate) fn unopened(partition_dir: &Arc<PartitionDir>, base_offset: Offset) -> TxnIndex {
         TxnIndex {
             file: EntryFile::unopened(partition_dir, base_offset, TXN_INDEX, ENTRY_LEN as u32),
             entries: Arc::default(),
@@ -47,24 +47,24 @@ impl TxnIndex {
     }
 
     /// Takes the entries of `other`, which is the same index, instead of reading the file again.
-    pub fn share_entries(&mut self, other: &TxnIndex) {
+    pub(crate) fn share_entries(&mut self, other: &TxnIndex) {
         self.entries = Arc::clone(&other.entries);
     }
 
-    pub fn file(&self) -> &EntryFile {
+    pub(crate) fn file(&self) -> &EntryFile {
         &self.file
     }
 
-    pub fn load(&self) -> io::Result<()> {
+    pub(crate) fn load(&self) -> io::Result<()> {
         self.with_entries(|_| ())
     }
 
-    pub fn entries(&self) -> io::Result<Vec<AbortedTxn>> {
+    pub(crate) fn entries(&self) -> io::Result<Vec<AbortedTxn>> {
         self.with_entries(|entries| entries.clone())
     }
 
     /// Adds the transactions that overlap `from..to` to `found`. Returns whether later indexes can be skipped.
-    pub fn collect(&self, from: Offset, to: Offset, found: &mut Vec<AbortedTxn>) -> io::Result<bool> {
+    pub(crate) fn collect(&self, from: Offset, to: Offset, found: &mut Vec<AbortedTxn>) -> io::Result<bool> {
         self.with_entries(|entries| {
             for entry in &entries[entries.partition_point(|entry| entry.last_offset < from)..] {
                 if entry.first_offset < to {
@@ -79,14 +79,14 @@ impl TxnIndex {
     }
 
     /// A checksum of the entries whose marker is below `end`. Digests add up when segments are merged; 0 for no entries.
-    pub fn digest(&self, end: Offset) -> io::Result<u64> {
+    pub(crate) fn digest(&self, end: Offset) -> io::Result<u64> {
         self.with_entries(|entries| {
             let below = entries.iter().take_while(|entry| entry.last_offset < end);
             below.map(|entry| 1 << 32 | u64::from(crc32c::crc32c(&encode(&[*entry])))).fold(0, u64::wrapping_add)
         })
     }
 
-    pub fn append(&self, new: &[AbortedTxn]) -> io::Result<()> {
+    pub(crate) fn append(&self, new: &[AbortedTxn]) -> io::Result<()> {
         // Loaded first, so that no reader loads the new entries from the file as well.
         self.load()?;
         self.file.append(&encode(new))?;
@@ -94,7 +94,7 @@ impl TxnIndex {
     }
 
     /// Makes the index hold exactly `wanted`; returns whether it had to change.
-    pub fn replace(&self, wanted: Vec<AbortedTxn>) -> io::Result<bool> {
+    pub(crate) fn replace(&self, wanted: Vec<AbortedTxn>) -> io::Result<bool> {
         let kept = self.with_entries(|entries| entries.iter().zip(&wanted).take_while(|(a, b)| a == b).count())?;
         let is_changed = kept != wanted.len() || kept != self.file.count()? as usize;
         if is_changed {

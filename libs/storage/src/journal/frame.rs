@@ -44,21 +44,21 @@ pub(super) struct Frame {
 }
 
 impl Frame {
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.len = HEADER_BYTES;
     }
 
     /// On disk.
-    pub fn padded_len(&self) -> usize {
+    pub(super) fn padded_len(&self) -> usize {
         self.len.next_multiple_of(BLOCK_BYTES)
     }
 
-    pub fn has_room(&self, bytes: usize) -> bool {
+    pub(super) fn has_room(&self, bytes: usize) -> bool {
         self.len + ENTRY_HEADER_BYTES + bytes <= FRAME_BYTES_MAX
     }
 
     /// Copies a range of a segment into the frame. `false` if the file no longer has it.
-    pub fn push(&mut self, token: u64, file: &dyn DiskFile, range: &Range<u32>) -> io::Result<bool> {
+    pub(super) fn push(&mut self, token: u64, file: &dyn DiskFile, range: &Range<u32>) -> io::Result<bool> {
         let end = self.len + ENTRY_HEADER_BYTES + range.len();
         let mut entry = self.part(self.len..end);
         entry.put_u64(token);
@@ -71,7 +71,7 @@ impl Frame {
         Ok(is_whole)
     }
 
-    pub fn seal(&mut self, header: Header) -> &[u8] {
+    pub(super) fn seal(&mut self, header: Header) -> &[u8] {
         let (len, padded_len) = (self.len, self.padded_len());
         self.part(len..padded_len).fill(0);
         let mut fields = &mut self.buffer[4..HEADER_BYTES];
@@ -86,7 +86,7 @@ impl Frame {
     }
 
     /// Reads the frame at `position`; `None` if no valid frame of this journal starts there.
-    pub fn read(&mut self, file: &dyn DiskFile, position: u64, journal_id: u64) -> io::Result<Option<Header>> {
+    pub(super) fn read(&mut self, file: &dyn DiskFile, position: u64, journal_id: u64) -> io::Result<Option<Header>> {
         if file.read_at(self.part(0..HEADER_BYTES), position)? < HEADER_BYTES {
             return Ok(None);
         }
@@ -107,7 +107,7 @@ impl Frame {
     }
 
     /// Of a frame that was read.
-    pub fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+    pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
         let mut rest = &self.buffer[HEADER_BYTES..self.len];
         std::iter::from_fn(move || {
             let (token, position, len) = (rest.try_get_u64().ok()?, rest.try_get_u32().ok()?, rest.try_get_u32().ok()?);

@@ -46,7 +46,7 @@ pub(super) struct Marker {
 
 impl JournaledSegment {
     /// Creates the marker of an active segment. It is durable with the next sync of the directory.
-    pub fn create(journal: &Journal, segment: &Segment) -> io::Result<Arc<JournaledSegment>> {
+    pub(crate) fn create(journal: &Journal, segment: &Segment) -> io::Result<Arc<JournaledSegment>> {
         let (base_offset, partition_dir) = (segment.base_offset, &segment.partition_dir);
         let token = journal.next_token.fetch_add(1, Ordering::Relaxed);
         let file = Mutex::new(Some(segment.pinned_log()?));
@@ -56,19 +56,19 @@ impl JournaledSegment {
     }
 
     /// `None` once [`JournaledSegment::remove_marker`] or [`JournaledSegment::leave`] has begun.
-    pub fn entry(self: &Arc<Self>, range: Range<u32>) -> Option<PendingEntry> {
+    pub(crate) fn entry(self: &Arc<Self>, range: Range<u32>) -> Option<PendingEntry> {
         let file = self.file.lock().clone().filter(|_| !self.is_leaving.load(Ordering::SeqCst))?;
         Some(PendingEntry { segment: Arc::clone(self), file, range })
     }
 
     /// `false` if the marker was removed from outside.
-    pub fn has_marker(&self, partition_dir: &PartitionDir) -> io::Result<bool> {
+    pub(crate) fn has_marker(&self, partition_dir: &PartitionDir) -> io::Result<bool> {
         Ok(found(partition_dir.disk.open(&partition_dir.path.join(self.marker_name()), OpenMode::Read))?.is_some())
     }
 
     /// Syncs the segment and cancels its entries. Durable on return. Returns whether this call synced the segment: the sync of an
     /// earlier call covers every entry, but not what was appended since.
-    pub fn remove_marker(&self, journal: &Journal, partition_dir: &PartitionDir) -> io::Result<bool> {
+    pub(crate) fn remove_marker(&self, journal: &Journal, partition_dir: &PartitionDir) -> io::Result<bool> {
         // Closing the journal has synced the segment, and nothing will be replayed.
         let has_journal = journal.exists();
         let file = self.file.lock().clone().filter(|_| has_journal);
@@ -87,14 +87,14 @@ impl JournaledSegment {
 
     /// As [`JournaledSegment::remove_marker`], on another thread than the writer. The sync covers the bytes of every entry, because no
     /// entry is made from here on.
-    pub fn leave(&self, journal: &Journal, partition_dir: &PartitionDir) -> io::Result<()> {
+    pub(crate) fn leave(&self, journal: &Journal, partition_dir: &PartitionDir) -> io::Result<()> {
         self.is_leaving.store(true, Ordering::SeqCst);
         self.remove_marker(journal, partition_dir)?;
         self.has_left.store(true, Ordering::SeqCst);
         Ok(())
     }
 
-    pub fn has_left(&self) -> bool {
+    pub(crate) fn has_left(&self) -> bool {
         self.has_left.load(Ordering::SeqCst)
     }
 
@@ -121,7 +121,7 @@ impl JournaledSegment {
 }
 
 impl Marker {
-    pub fn parse(name: &str) -> Option<Marker> {
+    pub(super) fn parse(name: &str) -> Option<Marker> {
         let (base, token) = name.strip_suffix(SUFFIX)?.split_once('.')?;
         let marker =
             Marker { base_offset: partition_dir::offset_of(base, "")?, token: u64::from_str_radix(token, 16).ok()? };
@@ -133,7 +133,7 @@ impl Marker {
     }
 
     /// For a log that is not open. Durable on return.
-    pub fn remove(self, partition_dir: &PartitionDir) -> io::Result<()> {
+    pub(super) fn remove(self, partition_dir: &PartitionDir) -> io::Result<()> {
         if let Some(file) = found(partition_dir.open(self.base_offset, LOG, OpenMode::Read))? {
             file.sync_data()?;
         }

@@ -59,16 +59,16 @@ struct Checkpoint {
 }
 
 impl Journal {
-    pub fn exists(&self) -> bool {
+    pub(crate) fn exists(&self) -> bool {
         self.exists.load(Ordering::Acquire)
     }
 
-    pub fn want_checkpoint(&self) {
+    pub(crate) fn want_checkpoint(&self) {
         self.is_checkpoint_wanted.store(true, Ordering::Relaxed);
     }
 
     /// Creates the files, then names the journal in `meta.properties`.
-    pub fn start(&self, dir: &DirState, meta: &MetaProperties, id: u64, bytes_max: u64) -> io::Result<()> {
+    pub(crate) fn start(&self, dir: &DirState, meta: &MetaProperties, id: u64, bytes_max: u64) -> io::Result<()> {
         let checkpoint = self.checkpoint.lock();
         if self.exists() || checkpoint.is_closed {
             return Ok(());
@@ -86,7 +86,7 @@ impl Journal {
     }
 
     /// Syncs every segment that depends on the journal, then removes it.
-    pub fn close(&self, dir: &DirState, meta: &MetaProperties) -> io::Result<()> {
+    pub(crate) fn close(&self, dir: &DirState, meta: &MetaProperties) -> io::Result<()> {
         let mut checkpoint = self.checkpoint.lock();
         checkpoint.is_closed = true;
         dir.tail_buffer.close();
@@ -103,12 +103,12 @@ impl Journal {
     }
 
     /// Makes as many entries durable as fit in the journal, and sets those to `None`.
-    pub fn commit(&self, dir: &DirState, entries: &mut [&mut Option<PendingEntry>]) -> io::Result<()> {
+    pub(crate) fn commit(&self, dir: &DirState, entries: &mut [&mut Option<PendingEntry>]) -> io::Result<()> {
         self.writer.lock().as_mut().map_or(Ok(()), |writer| writer.commit(dir, entries))
     }
 
     /// Does the checkpoint work that is due; returns when to call again.
-    pub fn maintain(&self, dir: &DirState, now: MonoTime) -> io::Result<Duration> {
+    pub(crate) fn maintain(&self, dir: &DirState, now: MonoTime) -> io::Result<Duration> {
         dir.tail_buffer.expire(now);
         let mut checkpoint = self.checkpoint.lock();
         let mut locked = self.writer.lock();

@@ -38,7 +38,7 @@ struct JournalFile {
 
 impl Writer {
     /// Writes an empty frame and a block, so that a journal without a frame, or with an empty file, is known to be damaged.
-    pub fn create(dir: &DirState, journal_id: u64, bytes_max: u64) -> io::Result<Writer> {
+    pub(super) fn create(dir: &DirState, journal_id: u64, bytes_max: u64) -> io::Result<Writer> {
         super::remove_files(&*dir.disk, &dir.path)?;
         let [active, other] = super::paths(&dir.path).map(|path| {
             dir.disk.open(&path, OpenMode::CreateNew).map(|file| JournalFile { file, path, position: 0, len: 0 })
@@ -63,7 +63,7 @@ impl Writer {
         Ok(writer)
     }
 
-    pub fn usage(&self) -> Usage {
+    pub(super) fn usage(&self) -> Usage {
         Usage {
             bytes: self.active.position,
             bytes_max: self.file_bytes_max,
@@ -73,11 +73,11 @@ impl Writer {
         }
     }
 
-    pub fn into_segments(self) -> Vec<Arc<JournaledSegment>> {
+    pub(super) fn into_segments(self) -> Vec<Arc<JournaledSegment>> {
         self.segments
     }
 
-    pub fn commit(&mut self, dir: &DirState, entries: &mut [&mut Option<PendingEntry>]) -> io::Result<()> {
+    pub(super) fn commit(&mut self, dir: &DirState, entries: &mut [&mut Option<PendingEntry>]) -> io::Result<()> {
         let mut included = Vec::with_capacity(entries.len());
         self.frame.clear();
         for slot in entries {
@@ -144,7 +144,7 @@ impl Writer {
     }
 
     /// Creates the released file again if it was removed from outside: frames in a file without a name would not be replayed.
-    pub fn restore_other(&mut self, dir: &DirState) -> io::Result<()> {
+    pub(super) fn restore_other(&mut self, dir: &DirState) -> io::Result<()> {
         let is_missing = |error: io::Error| error.kind() == io::ErrorKind::NotFound;
         self.is_other_missing |= dir.disk.open(&self.other.path, OpenMode::Read).is_err_and(is_missing);
         if self.is_other_missing {
@@ -157,7 +157,7 @@ impl Writer {
     }
 
     /// Continues in the other file, which must have been released. Returns the segments to sync before the next release.
-    pub fn switch(&mut self) -> Vec<Arc<JournaledSegment>> {
+    pub(super) fn switch(&mut self) -> Vec<Arc<JournaledSegment>> {
         std::mem::swap(&mut self.active, &mut self.other);
         self.next.file_len = self.active.position.min(self.active.len);
         (self.active.position, self.first_active, self.is_full) = (0, self.next.sequence, false);
@@ -167,7 +167,7 @@ impl Writer {
     }
 
     /// Records that the other file is no longer needed. Returns it with a new length if much of it was unused.
-    pub fn release_other(&mut self, dir: &DirState) -> io::Result<Option<(Arc<dyn DiskFile>, u64)>> {
+    pub(super) fn release_other(&mut self, dir: &DirState) -> io::Result<Option<(Arc<dyn DiskFile>, u64)>> {
         self.next.oldest_needed = self.first_active;
         self.frame.clear();
         self.write_frame(dir)?;

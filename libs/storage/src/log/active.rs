@@ -39,7 +39,7 @@ pub(super) struct Savepoint {
 impl ActiveSegment {
     /// # Errors
     /// An I/O error.
-    pub fn new(
+    pub(super) fn new(
         segment: Arc<Segment>,
         builder: IndexBuilder,
         began: Option<Timestamp>,
@@ -52,7 +52,7 @@ impl ActiveSegment {
         Ok(ActiveSegment { segment, builder, size, next_offset, index_count, began, first_timestamp: began, jitter_ms })
     }
 
-    pub fn savepoint(&mut self) -> Savepoint {
+    pub(super) fn savepoint(&mut self) -> Savepoint {
         let (offsets, times) = self.builder.take_entries();
         let savepoint =
             Savepoint { active: self.clone(), offset_entry_count: offsets.len(), time_entry_count: times.len() };
@@ -61,7 +61,7 @@ impl ActiveSegment {
     }
 
     /// No index entry may have been written since the savepoint.
-    pub fn restore(&mut self, savepoint: Savepoint) {
+    pub(super) fn restore(&mut self, savepoint: Savepoint) {
         let (mut offsets, mut times) = self.builder.take_entries();
         offsets.truncate(savepoint.offset_entry_count);
         times.truncate(savepoint.time_entry_count);
@@ -71,7 +71,7 @@ impl ActiveSegment {
     }
 
     /// Accounts for a batch that is appended to the segment. Its age counts from `dated`.
-    pub fn add(
+    pub(super) fn add(
         &mut self,
         size_bytes: usize,
         last_offset: Offset,
@@ -91,7 +91,7 @@ impl ActiveSegment {
     }
 
     /// Writes the pending index entries. Those that fail stay pending: an index that lags only makes lookups slower.
-    pub fn write_indexes(&mut self) -> std::io::Result<()> {
+    pub(super) fn write_indexes(&mut self) -> std::io::Result<()> {
         // The time index first: readers rely on it up to the last entry of the offset index.
         if !self.builder.time_entries.is_empty() {
             self.segment.time_index.append(&self.builder.time_entries)?;
@@ -105,14 +105,14 @@ impl ActiveSegment {
     }
 
     /// Whether pending index entries cover `lag_bytes` of the log, and their files are open or fit into the descriptor budget.
-    pub fn should_write_indexes(&self, lag_bytes: u32) -> bool {
+    pub(super) fn should_write_indexes(&self, lag_bytes: u32) -> bool {
         self.builder.offset_entries.first().is_some_and(|first| self.size - first.position >= lag_bytes)
             && (self.segment.offset_index.file().opened().is_some()
                 || Budget::current().has_room(Purpose::ActiveSegment))
     }
 
     /// Whether the segment is old enough to be closed. An empty one never is.
-    pub fn is_due(&self, now: Timestamp, config: &LogConfig) -> bool {
+    pub(super) fn is_due(&self, now: Timestamp, config: &LogConfig) -> bool {
         let limit = config.segment_ms.saturating_sub(self.jitter_ms);
         self.size > 0 && self.began.is_some_and(|began| now.ms_since(began) >= limit)
     }
@@ -121,7 +121,7 @@ impl ActiveSegment {
     /// minutes, and in one segment they would all last as long as the newest (REPLICATION W7).
     ///
     /// Timestamps count only within `retention.ms` before `now`, which bounds the number of segments.
-    pub fn is_outdated_by(&self, dated: Timestamp, now: Timestamp, config: &LogConfig) -> bool {
+    pub(super) fn is_outdated_by(&self, dated: Timestamp, now: Timestamp, config: &LogConfig) -> bool {
         let Some(first) = self.first_timestamp.filter(|_| config.delete && config.retention_ms >= 0) else {
             return false;
         };
@@ -130,7 +130,7 @@ impl ActiveSegment {
     }
 
     /// Whether a batch must go to a new segment instead.
-    pub fn is_full_for(&self, size_bytes: usize, last_offset: Offset, config: &LogConfig) -> bool {
+    pub(super) fn is_full_for(&self, size_bytes: usize, last_offset: Offset, config: &LogConfig) -> bool {
         let too_large = u64::from(self.size) + size_bytes as u64 > u64::from(config.segment_bytes);
         let too_far = last_offset.since(self.segment.base_offset) > i64::from(i32::MAX);
         self.size > 0 && (too_large || too_far || self.index_count >= config.index_entries_max())

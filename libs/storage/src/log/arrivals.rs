@@ -46,7 +46,7 @@ struct Mark {
 
 impl Arrivals {
     /// To be called for each appended batch.
-    pub fn appended(&mut self, max_timestamp: Timestamp, now: Timestamp) {
+    pub(super) fn appended(&mut self, max_timestamp: Timestamp, now: Timestamp) {
         self.is_needed |= !is_plausible(max_timestamp, now);
     }
 
@@ -60,7 +60,7 @@ impl Arrivals {
     }
 
     /// The latest time that was possible at the last observation.
-    pub fn observed_at(&self) -> Option<Timestamp> {
+    pub(super) fn observed_at(&self) -> Option<Timestamp> {
         self.observed.map(|(latest, _)| latest)
     }
 

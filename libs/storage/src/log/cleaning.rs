@@ -41,14 +41,14 @@ pub(super) struct CleanerState {
 }
 
 impl CleanerState {
-    pub fn void_job(&self) {
+    pub(super) fn void_job(&self) {
         if let Some(is_void) = self.job.upgrade() {
             is_void.store(true, Ordering::Release);
         }
     }
 
     /// Whether some file names do not match the log's segments yet.
-    pub fn is_swapping(&self) -> bool {
+    pub(super) fn is_swapping(&self) -> bool {
         self.swap.is_some()
     }
 }

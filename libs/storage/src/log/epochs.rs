@@ -31,46 +31,51 @@ impl Deref for EpochCache {
 
 impl EpochCache {
     /// The file and `view` have these epochs already.
-    pub fn new(epochs: LeaderEpochs, partition_dir: &Arc<PartitionDir>, view: &Arc<ReadView>) -> EpochCache {
+    pub(super) fn new(epochs: LeaderEpochs, partition_dir: &Arc<PartitionDir>, view: &Arc<ReadView>) -> EpochCache {
         let file = Arc::new(EpochFile::new(Arc::clone(partition_dir)));
         EpochCache { epochs, view: Arc::clone(view), file, is_unsaved: false }
     }
 
-    pub fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) {
+    pub(super) fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) {
         self.update(|epochs| epochs.assign(epoch, start_offset));
     }
 
     /// Forgets the epochs that begin at or after `end`.
-    pub fn forget_from(&mut self, end: Offset) {
+    pub(super) fn forget_from(&mut self, end: Offset) {
         self.update(|epochs| epochs.truncate_from_end(end));
     }
 
     /// Lets the first epoch begin at the log start.
-    pub fn start_at(&mut self, log_start_offset: Offset) {
+    pub(super) fn start_at(&mut self, log_start_offset: Offset) {
         self.update(|epochs| epochs.truncate_from_start(log_start_offset));
     }
 
-    pub fn is_unsaved(&self) -> bool {
+    pub(super) fn is_unsaved(&self) -> bool {
         self.is_unsaved
     }
 
     /// The epochs for a flush to save, if they have changed.
-    pub fn take_unsaved(&mut self) -> Option<UnsavedEpochs> {
+    pub(super) fn take_unsaved(&mut self) -> Option<UnsavedEpochs> {
         std::mem::take(&mut self.is_unsaved).then(|| self.file.unsaved(self.epochs.clone()))
     }
 
     /// A flush may have failed to save them.
-    pub fn mark_unsaved(&mut self) {
+    pub(super) fn mark_unsaved(&mut self) {
         self.is_unsaved = true;
     }
 
     /// A truncation holds [`EpochFile::cut`] from before it changes the file until [`EpochCache::reload`].
-    pub fn file(&self) -> Arc<EpochFile> {
+    pub(super) fn file(&self) -> Arc<EpochFile> {
         Arc::clone(&self.file)
     }
 
     /// Stores the epochs below `end`, for a truncation. `is_flushing`: a ticket may hold epochs that it will no longer save.
-    pub fn truncate_file(&mut self, end: Offset, is_flushing: bool, partition_dir: &PartitionDir) -> io::Result<()> {
+    pub(super) fn truncate_file(
+        &mut self,
+        end: Offset,
+        is_flushing: bool,
+        partition_dir: &PartitionDir,
+    ) -> io::Result<()> {
         if self.epochs.truncate_from_end(end) || self.is_unsaved || is_flushing {
             self.epochs.write(&*partition_dir.disk, &partition_dir.path.join(FILE_NAME))?;
         }
@@ -78,19 +83,19 @@ impl EpochCache {
     }
 
     /// For a log that is being emptied.
-    pub fn remove_file(&mut self, partition_dir: &PartitionDir) -> io::Result<()> {
+    pub(super) fn remove_file(&mut self, partition_dir: &PartitionDir) -> io::Result<()> {
         self.epochs = LeaderEpochs::default();
         partition_dir.remove_named(FILE_NAME).map(drop)
     }
 
     /// Takes the epochs that recovery found and stored after a truncation.
-    pub fn reload(&mut self, epochs: LeaderEpochs) {
+    pub(super) fn reload(&mut self, epochs: LeaderEpochs) {
         (self.epochs, self.is_unsaved) = (epochs, false);
         self.view.publish_epochs(&self.epochs);
     }
 
     /// Keeps a flush in flight from writing the file: the directory may soon belong to another log.
-    pub fn close(&self) {
+    pub(super) fn close(&self) {
         self.file.close();
     }
 

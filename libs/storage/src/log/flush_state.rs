@@ -44,7 +44,7 @@ pub(super) struct FlushWork {
 
 impl FlushWork {
     /// Takes in what the segment has gained. Those bytes are written already, so a later sync or journal entry covers them.
-    pub fn extend(&mut self) {
+    pub(super) fn extend(&mut self) {
         let end = self.segment.end();
         if end.size <= self.end.size || self.files.is_empty() {
             return;
@@ -58,7 +58,7 @@ impl FlushWork {
 
 impl FlushState {
     /// For a log that is synced.
-    pub fn new(journal: Arc<Journal>, active: &ActiveSegment) -> FlushState {
+    pub(super) fn new(journal: Arc<Journal>, active: &ActiveSegment) -> FlushState {
         FlushState {
             journal,
             journaled: None,
@@ -70,67 +70,67 @@ impl FlushState {
         }
     }
 
-    pub fn journal(&self) -> &Arc<Journal> {
+    pub(super) fn journal(&self) -> &Arc<Journal> {
         &self.journal
     }
 
-    pub fn is_journaled(&self) -> bool {
+    pub(super) fn is_journaled(&self) -> bool {
         self.journaled().is_some()
     }
 
     /// An eviction may have removed the marker.
-    pub fn journaled(&self) -> Option<&Arc<JournaledSegment>> {
+    pub(super) fn journaled(&self) -> Option<&Arc<JournaledSegment>> {
         self.journaled.as_ref().filter(|segment| !segment.has_left())
     }
 
-    pub fn is_in_flight(&self) -> bool {
+    pub(super) fn is_in_flight(&self) -> bool {
         self.is_in_flight
     }
 
     /// Rises with each truncation. Flushes and findings of damage from an earlier generation no longer apply.
-    pub fn generation(&self) -> u64 {
+    pub(super) fn generation(&self) -> u64 {
         self.generation
     }
 
     /// Whether anything but the active `.log` needs a sync.
-    pub fn has_metadata(&self) -> bool {
+    pub(super) fn has_metadata(&self) -> bool {
         self.are_names_unsynced || !self.files.is_empty()
     }
 
     /// Whether files of sealed segments are held open for the next flush.
-    pub fn has_unsynced_roll(&self) -> bool {
+    pub(super) fn has_unsynced_roll(&self) -> bool {
         self.are_names_unsynced && !self.files.is_empty()
     }
 
     /// The next flush syncs these files.
-    pub fn add_files(&mut self, files: impl IntoIterator<Item = Arc<dyn DiskFile>>) {
+    pub(super) fn add_files(&mut self, files: impl IntoIterator<Item = Arc<dyn DiskFile>>) {
         self.files.extend(files);
     }
 
     /// The next flush syncs the directory.
-    pub fn names_changed(&mut self) {
+    pub(super) fn names_changed(&mut self) {
         self.are_names_unsynced = true;
     }
 
     /// A new segment has begun. `files` are the derived files of the one before it.
-    pub fn rolled(&mut self, files: impl IntoIterator<Item = Arc<dyn DiskFile>>) {
+    pub(super) fn rolled(&mut self, files: impl IntoIterator<Item = Arc<dyn DiskFile>>) {
         self.files.extend(files);
         (self.are_names_unsynced, self.size_at_flush) = (true, 0);
     }
 
     /// A truncation begins.
-    pub fn next_generation(&mut self) {
+    pub(super) fn next_generation(&mut self) {
         self.generation += 1;
     }
 
     /// Recovery has reopened and synced the log after a truncation.
-    pub fn reload(&mut self, active: &ActiveSegment) {
+    pub(super) fn reload(&mut self, active: &ActiveSegment) {
         self.size_at_flush = active.size;
         self.files.clear();
     }
 
     /// Begins a flush of everything that was written. With `may_journal`, a small one gets a journal entry.
-    pub fn begin(&mut self, active: &ActiveSegment, may_journal: bool) -> FlushWork {
+    pub(super) fn begin(&mut self, active: &ActiveSegment, may_journal: bool) -> FlushWork {
         let entry = if may_journal { self.journal_entry(active).filter(|_| !self.has_metadata()) } else { None };
         let start = self.size_at_flush.min(active.size);
         (self.size_at_flush, self.is_in_flight) = (active.size, true);
@@ -143,32 +143,32 @@ impl FlushState {
     }
 
     /// The bytes of the active segment that no flush has begun with or been extended to.
-    pub fn unclaimed_bytes(&self, active: &ActiveSegment) -> u32 {
+    pub(super) fn unclaimed_bytes(&self, active: &ActiveSegment) -> u32 {
         active.size.saturating_sub(self.size_at_flush)
     }
 
     /// The flush that has ended was extended to this size of the active segment.
-    pub fn extended(&mut self, size: u32) {
+    pub(super) fn extended(&mut self, size: u32) {
         self.size_at_flush = self.size_at_flush.max(size);
     }
 
-    pub fn finish(&mut self) {
+    pub(super) fn finish(&mut self) {
         self.is_in_flight = false;
     }
 
     /// Lets an inline flush overtake the one in flight, and repeat its sync of the directory. Returns whether there is one; it goes
     /// to [`FlushState::resume`] afterwards.
-    pub fn suspend(&mut self) -> bool {
+    pub(super) fn suspend(&mut self) -> bool {
         self.are_names_unsynced |= self.is_in_flight;
         std::mem::take(&mut self.is_in_flight)
     }
 
-    pub fn resume(&mut self, was_in_flight: bool) {
+    pub(super) fn resume(&mut self, was_in_flight: bool) {
         self.is_in_flight = was_in_flight;
     }
 
     /// Leaves the journal if the marker was removed from outside. The next small flush creates a new one.
-    pub fn check_journal_marker(&mut self, partition_dir: &PartitionDir) -> io::Result<()> {
+    pub(super) fn check_journal_marker(&mut self, partition_dir: &PartitionDir) -> io::Result<()> {
         match self.journaled() {
             Some(segment) if !segment.has_marker(partition_dir)? => self.leave_journal(partition_dir).map(drop),
             _ => Ok(()),
@@ -177,7 +177,7 @@ impl FlushState {
 
     /// Syncs the active segment and cancels its journal entries, before it is sealed, truncated or closed.
     /// Returns whether it synced all that was appended.
-    pub fn leave_journal(&mut self, partition_dir: &PartitionDir) -> io::Result<bool> {
+    pub(super) fn leave_journal(&mut self, partition_dir: &PartitionDir) -> io::Result<bool> {
         let is_synced =
             self.journaled().map_or(Ok(false), |segment| segment.remove_marker(&self.journal, partition_dir))?;
         self.journaled = None;
@@ -185,7 +185,7 @@ impl FlushState {
     }
 
     /// The log is being dropped, and the journal may be keeping its file open.
-    pub fn close(&self) {
+    pub(super) fn close(&self) {
         if self.is_journaled() {
             self.journal.want_checkpoint();
         }

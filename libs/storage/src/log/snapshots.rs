@@ -30,23 +30,23 @@ pub(super) struct ProducerSnapshots {
 }
 
 impl ProducerSnapshots {
-    pub fn new(offsets: BTreeSet<Offset>, partition_dir: &Arc<PartitionDir>) -> ProducerSnapshots {
+    pub(super) fn new(offsets: BTreeSet<Offset>, partition_dir: &Arc<PartitionDir>) -> ProducerSnapshots {
         let (partition_dir, sealed_digests) = (Arc::clone(partition_dir), SealedDigests::default());
         ProducerSnapshots { partition_dir, offsets, pruned_at: None, sealed_digests, size_at_last: 0 }
     }
 
-    pub fn contains(&self, offset: Offset) -> bool {
+    pub(super) fn contains(&self, offset: Offset) -> bool {
         self.offsets.contains(&offset)
     }
 
     /// Whether a restart would replay too much of the active segment.
-    pub fn is_due(&self, active: &ActiveSegment) -> bool {
+    pub(super) fn is_due(&self, active: &ActiveSegment) -> bool {
         active.size.saturating_sub(self.size_at_last) >= INTERVAL_BYTES
     }
 
     /// Writes the producer state at the log's end. The caller syncs the file and the directory, and calls
     /// [`ProducerSnapshots::prune`].
-    pub fn write(
+    pub(super) fn write(
         &mut self,
         producers: &ProducerState,
         segments: &SegmentList,
@@ -69,7 +69,7 @@ impl ProducerSnapshots {
     }
 
     /// Keeps the snapshots at segment starts, and the last two of the others. `is_roll`: the newest is about to be a segment's start.
-    pub fn prune(&mut self, segments: &SegmentList, is_roll: bool) -> io::Result<()> {
+    pub(super) fn prune(&mut self, segments: &SegmentList, is_roll: bool) -> io::Result<()> {
         // Until a roll is complete, its snapshot lies inside the segment too.
         if self.pruned_at.take() == Some(segments.revision()) && is_roll {
             return Ok(());
@@ -80,11 +80,11 @@ impl ProducerSnapshots {
     }
 
     /// A segment begins at the newest snapshot.
-    pub fn rolled(&mut self, segments: &SegmentList) {
+    pub(super) fn rolled(&mut self, segments: &SegmentList) {
         (self.pruned_at, self.size_at_last) = (Some(segments.revision()), 0);
     }
 
-    pub fn remove(&mut self, is_gone: impl Fn(Offset) -> bool) -> io::Result<()> {
+    pub(super) fn remove(&mut self, is_gone: impl Fn(Offset) -> bool) -> io::Result<()> {
         for offset in self.offsets.iter().copied().filter(|offset| is_gone(*offset)).collect::<Vec<_>>() {
             self.partition_dir.remove(offset, SNAPSHOT)?;
             self.offsets.remove(&offset);
@@ -93,13 +93,13 @@ impl ProducerSnapshots {
     }
 
     /// Forgets the snapshots below `offset`. The caller removes their files.
-    pub fn take_below(&mut self, offset: Offset) -> BTreeSet<Offset> {
+    pub(super) fn take_below(&mut self, offset: Offset) -> BTreeSet<Offset> {
         let kept = self.offsets.split_off(&offset);
         std::mem::replace(&mut self.offsets, kept)
     }
 
     /// Rebuilds the producer state at `end` from the newest readable snapshot and the batches after it.
-    pub fn replay(&mut self, segments: &SegmentList, end: Offset, config: &LogConfig) -> io::Result<Replayed> {
+    pub(super) fn replay(&mut self, segments: &SegmentList, end: Offset, config: &LogConfig) -> io::Result<Replayed> {
         let loaded = replay::load_snapshot(&self.partition_dir, config, &mut self.offsets, end)?;
         // The replay may rebuild transaction indexes.
         self.sealed_digests = SealedDigests::default();

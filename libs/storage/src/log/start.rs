@@ -24,20 +24,20 @@ pub(super) struct LogStart {
 }
 
 impl LogStart {
-    pub fn new(marker: Option<Offset>, partition_dir: &Arc<PartitionDir>, view: &Arc<ReadView>) -> LogStart {
+    pub(super) fn new(marker: Option<Offset>, partition_dir: &Arc<PartitionDir>, view: &Arc<ReadView>) -> LogStart {
         LogStart { partition_dir: Arc::clone(partition_dir), view: Arc::clone(view), marker }
     }
 
-    pub fn offset(&self) -> Offset {
+    pub(super) fn offset(&self) -> Offset {
         self.view.log_start_offset()
     }
 
-    pub fn has_marker(&self) -> bool {
+    pub(super) fn has_marker(&self) -> bool {
         self.marker.is_some()
     }
 
     /// Does not sync: a log without a marker is valid.
-    pub fn create_marker(&mut self) -> io::Result<()> {
+    pub(super) fn create_marker(&mut self) -> io::Result<()> {
         if self.marker.is_none() {
             self.partition_dir.open(self.offset(), LOG_START, OpenMode::CreateOrWrite)?;
             self.marker = Some(self.offset());
@@ -46,7 +46,7 @@ impl LogStart {
     }
 
     /// Raises the start to at least `to`. Durable on return for a log with a marker.
-    pub fn raise(&mut self, to: Offset) -> io::Result<()> {
+    pub(super) fn raise(&mut self, to: Offset) -> io::Result<()> {
         if self.move_marker(to)? {
             self.partition_dir.sync_dir()?;
         }
@@ -55,7 +55,7 @@ impl LogStart {
     }
 
     /// For an eviction. Durable with the next sync of the directory.
-    pub fn raise_unsynced(&mut self, to: Offset) -> io::Result<()> {
+    pub(super) fn raise_unsynced(&mut self, to: Offset) -> io::Result<()> {
         self.move_marker(to)?;
         self.view.publish_log_start(self.offset().max(to));
         Ok(())
@@ -74,12 +74,12 @@ impl LogStart {
     }
 
     /// For a log that is being emptied. Durable with the next sync of the directory.
-    pub fn remove_marker(&mut self) -> io::Result<()> {
+    pub(super) fn remove_marker(&mut self) -> io::Result<()> {
         self.marker.take().map_or(Ok(()), |offset| self.partition_dir.remove(offset, LOG_START).map(drop))
     }
 
     /// Takes the start that recovery found after a truncation, which may be lower.
-    pub fn reload(&mut self, offset: Offset) {
+    pub(super) fn reload(&mut self, offset: Offset) {
         self.view.publish_log_start(offset);
     }
 }

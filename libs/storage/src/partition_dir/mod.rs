@@ -35,7 +35,7 @@ pub(crate) struct PartitionDir {
 }
 
 impl PartitionDir {
-    pub fn new(disk: Arc<dyn Disk>, path: PathBuf) -> PartitionDir {
+    pub(crate) fn new(disk: Arc<dyn Disk>, path: PathBuf) -> PartitionDir {
         let (closed, closing, version, replaced) = Default::default();
         PartitionDir {
             disk,
@@ -49,7 +49,7 @@ impl PartitionDir {
         }
     }
 
-    pub fn with_tail_buffer(self, buffer: &Arc<TailBuffer>) -> PartitionDir {
+    pub(crate) fn with_tail_buffer(self, buffer: &Arc<TailBuffer>) -> PartitionDir {
         PartitionDir { tail_buffer: Some(Arc::clone(buffer)), ..self }
     }
 
@@ -61,34 +61,34 @@ impl PartitionDir {
         }
     }
 
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         let _closing = self.closing.lock();
         self.closed.store(true, Ordering::Release);
     }
 
     /// Lets another thread than the writer change a name, unless the directory may belong to another log by now.
-    pub fn while_open<T>(&self, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    pub(crate) fn while_open<T>(&self, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let _closing = self.closing.lock();
         if self.is_closed() { Err(io::ErrorKind::NotFound.into()) } else { change() }
     }
 
-    pub fn version(&self) -> u64 {
+    pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }
 
-    pub fn next_version(&self) -> u64 {
+    pub(crate) fn next_version(&self) -> u64 {
         self.version.fetch_add(1, Ordering::AcqRel) + 1
     }
 
     /// To be called before the files of the segments in `offsets` are renamed. Forgets swaps below the log's `first_base`.
-    pub fn mark_replaced(&self, offsets: Range<Offset>, version: u64, first_base: Offset) {
+    pub(crate) fn mark_replaced(&self, offsets: Range<Offset>, version: u64, first_base: Offset) {
         let mut replaced = self.replaced.lock();
         replaced.retain(|(old, _)| old.end > first_base && (old.start < offsets.start || old.end > offsets.end));
         replaced.push((offsets, version));
     }
 
     /// Fails with `Interrupted` if the file names of a segment that was created at `version` no longer refer to its files.
-    pub fn check_not_replaced(&self, base_offset: Offset, version: u64) -> io::Result<()> {
+    pub(crate) fn check_not_replaced(&self, base_offset: Offset, version: u64) -> io::Result<()> {
         let replaced = self.replaced.lock();
         if replaced.iter().any(|(offsets, swapped)| *swapped > version && offsets.contains(&base_offset)) {
             return Err(io::Error::new(io::ErrorKind::Interrupted, "the cleaner has replaced the segment"));
@@ -96,32 +96,32 @@ impl PartitionDir {
         Ok(())
     }
 
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
     }
 
-    pub fn set_active(&self, base_offset: Offset) {
+    pub(crate) fn set_active(&self, base_offset: Offset) {
         self.active_base.store(base_offset.0, Ordering::Release);
     }
 
-    pub fn is_active(&self, base_offset: Offset) -> bool {
+    pub(crate) fn is_active(&self, base_offset: Offset) -> bool {
         self.active_base.load(Ordering::Acquire) == base_offset.0
     }
 
-    pub fn file_path(&self, base_offset: Offset, suffix: &str) -> PathBuf {
+    pub(crate) fn file_path(&self, base_offset: Offset, suffix: &str) -> PathBuf {
         self.path.join(file_name(base_offset, suffix))
     }
 
-    pub fn open(&self, base_offset: Offset, suffix: &str, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+    pub(crate) fn open(&self, base_offset: Offset, suffix: &str, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         self.disk.open(&self.file_path(base_offset, suffix), mode)
     }
 
     /// Removes a file; returns whether it was there.
-    pub fn remove(&self, base_offset: Offset, suffix: &str) -> io::Result<bool> {
+    pub(crate) fn remove(&self, base_offset: Offset, suffix: &str) -> io::Result<bool> {
         self.remove_named(&file_name(base_offset, suffix))
     }
 
-    pub fn remove_named(&self, name: &str) -> io::Result<bool> {
+    pub(crate) fn remove_named(&self, name: &str) -> io::Result<bool> {
         match self.disk.remove_file(&self.path.join(name)) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -130,7 +130,7 @@ impl PartitionDir {
     }
 
     /// Removes a segment's files, the `.log` last, and makes that durable: no crash leaves a hole behind it.
-    pub fn remove_segment(&self, base_offset: Offset) -> io::Result<()> {
+    pub(crate) fn remove_segment(&self, base_offset: Offset) -> io::Result<()> {
         for suffix in DERIVED {
             self.remove(base_offset, suffix)?;
         }
@@ -140,7 +140,7 @@ impl PartitionDir {
 
     /// As [`PartitionDir::remove_segment`], but the `.log` stays, under a name by which it is no part of the log:
     /// removing a large file takes long. Returns its path, if it existed. The caller syncs the directory.
-    pub fn retire_segment(&self, base_offset: Offset) -> io::Result<Option<PathBuf>> {
+    pub(crate) fn retire_segment(&self, base_offset: Offset) -> io::Result<Option<PathBuf>> {
         for suffix in DERIVED {
             self.remove(base_offset, suffix)?;
         }
@@ -153,7 +153,7 @@ impl PartitionDir {
     }
 
     /// Replaces a segment's `.log` by a new file that `write` fills. Readers of the old file keep its bytes. Durable on return.
-    pub fn replace_log(
+    pub(crate) fn replace_log(
         &self,
         base_offset: Offset,
         write: impl FnOnce(&dyn DiskFile) -> io::Result<()>,
@@ -171,7 +171,7 @@ impl PartitionDir {
     }
 
     /// Makes the names in the directory durable. A flush may outlast its log, and a deleted partition has no names to keep.
-    pub fn sync_dir(&self) -> io::Result<()> {
+    pub(crate) fn sync_dir(&self) -> io::Result<()> {
         match self.disk.sync_dir(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && self.is_closed() => Ok(()),
             other => other,

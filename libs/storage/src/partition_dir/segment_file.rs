@@ -36,12 +36,12 @@ struct Evictable {
 }
 
 impl SegmentFile {
-    pub fn unopened(partition_dir: &PartitionDir) -> SegmentFile {
+    pub(crate) fn unopened(partition_dir: &PartitionDir) -> SegmentFile {
         SegmentFile { version: partition_dir.version(), file: OnceLock::new() }
     }
 
     /// Takes an open file that does not have its final name yet. It stays open until [`SegmentFile::release`].
-    pub fn adopt(
+    pub(crate) fn adopt(
         &self,
         partition_dir: &Arc<PartitionDir>,
         base_offset: Offset,
@@ -54,7 +54,7 @@ impl SegmentFile {
     }
 
     /// A handle that reopens the file if it was closed meanwhile. It has no [`DiskFile::fd`].
-    pub fn handle(
+    pub(crate) fn handle(
         &self,
         partition_dir: &Arc<PartitionDir>,
         base_offset: Offset,
@@ -70,17 +70,17 @@ impl SegmentFile {
     }
 
     /// The file itself, which stays open as long as it is held. [`SegmentFile::handle`] must have succeeded before.
-    pub fn pinned(&self) -> io::Result<Arc<dyn DiskFile>> {
+    pub(crate) fn pinned(&self) -> io::Result<Arc<dyn DiskFile>> {
         self.file.get().ok_or(io::ErrorKind::NotFound)?.0.with(|file| Ok(Arc::clone(file)))
     }
 
     /// The file itself, if it is open now.
-    pub fn opened(&self) -> Option<Arc<dyn DiskFile>> {
+    pub(crate) fn opened(&self) -> Option<Arc<dyn DiskFile>> {
         self.file.get()?.0.open.load().as_deref().cloned()
     }
 
     /// Lets the file be closed, after its segment was sealed.
-    pub fn release(&self) {
+    pub(crate) fn release(&self) {
         if let (Some((evictable, _)), Some(file)) = (self.file.get(), self.opened()) {
             evictable.enqueue(&*file);
         }

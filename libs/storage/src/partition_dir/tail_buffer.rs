@@ -78,18 +78,18 @@ pub fn without_tail_buffer<T>(read: impl FnOnce() -> T) -> T {
 }
 
 impl TailBuffer {
-    pub fn open(&self) {
+    pub(crate) fn open(&self) {
         self.is_open.store(true, Ordering::Relaxed);
     }
 
     /// Drops all appends and frees the memory.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.is_open.store(false, Ordering::Relaxed);
         self.shards.iter().for_each(|shard| shard.lock().evict_through(u64::MAX));
     }
 
     /// Drops the appends that were there at the last expiry, and frees the memory of idle shards. To be called periodically.
-    pub fn expire(&self, now: MonoTime) {
+    pub(crate) fn expire(&self, now: MonoTime) {
         let mut expired_at = self.expired_at.lock();
         if now.since(*expired_at) < EXPIRY_PERIOD {
             return;
@@ -103,7 +103,7 @@ impl TailBuffer {
     }
 
     /// The same file, whose small vectored writes are buffered.
-    pub fn wrap(self: &Arc<Self>, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
+    pub(crate) fn wrap(self: &Arc<Self>, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
         let shard = self.next_shard.fetch_add(1, Ordering::Relaxed) % SHARD_COUNT;
         let (newest, end) = (AtomicU64::new(NONE), AtomicU64::new(0));
         Arc::new(BufferedFile { file, buffer: Arc::clone(self), shard, newest, end })

@@ -26,24 +26,24 @@ pub struct StoredBatch {
 }
 
 impl RecentBatches {
-    pub fn back(&self) -> Option<&StoredBatch> {
+    pub(crate) fn back(&self) -> Option<&StoredBatch> {
         Some(&self.last).filter(|last| **last != NO_BATCH)
     }
 
-    pub fn older(&self) -> &[StoredBatch] {
+    pub(crate) fn older(&self) -> &[StoredBatch] {
         self.older.as_deref().map_or(&[], Vec::as_slice)
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &StoredBatch> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &StoredBatch> {
         self.older().iter().chain(self.back())
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         *self = RecentBatches::default();
     }
 
     /// Adds the newest batch, and forgets the oldest if there are too many.
-    pub fn push(&mut self, batch: StoredBatch) {
+    pub(crate) fn push(&mut self, batch: StoredBatch) {
         if let Some(last) = self.back().copied() {
             self.push_older(last);
         }
@@ -51,7 +51,7 @@ impl RecentBatches {
     }
 
     /// Inserts a batch just before the last one.
-    pub fn push_older(&mut self, batch: StoredBatch) {
+    pub(crate) fn push_older(&mut self, batch: StoredBatch) {
         let older = self.older.get_or_insert_default();
         if older.len() == BATCHES_KEPT - 1 {
             older.remove(0);

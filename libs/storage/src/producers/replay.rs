@@ -102,17 +102,17 @@ pub(crate) struct Unverified<'a> {
 }
 
 impl<'a> Unverified<'a> {
-    pub fn new(from: Offset) -> Unverified<'a> {
+    pub(crate) fn new(from: Offset) -> Unverified<'a> {
         Unverified { from, segments: Vec::new() }
     }
 
-    pub fn push(&mut self, segment: &'a Segment) {
+    pub(crate) fn push(&mut self, segment: &'a Segment) {
         self.segments.push(segment);
     }
 
     /// Verifies them if `aborted` differs from the index of `segment`, and returns the base offset of a damaged one. One changed bit
     /// would otherwise turn an abort into a commit.
-    pub fn damage_behind(&mut self, segment: &Segment, aborted: &[AbortedTxn]) -> io::Result<Option<Offset>> {
+    pub(crate) fn damage_behind(&mut self, segment: &Segment, aborted: &[AbortedTxn]) -> io::Result<Option<Offset>> {
         if segment.txn_index.entries()? != aborted {
             for segment in self.segments.drain(..) {
                 if !is_intact(segment, self.from)? {

@@ -57,7 +57,7 @@ enum Piece {
 
 impl<'a> Salvage<'a> {
     /// Reads the whole log and changes nothing. `known`: the checkpointed log start and recovery point.
-    pub fn plan(
+    pub(crate) fn plan(
         partition_dir: &'a PartitionDir,
         known: Range<Offset>,
         gaps: Gaps,
@@ -101,7 +101,7 @@ impl<'a> Salvage<'a> {
         Ok(salvage)
     }
 
-    pub fn into_survey(self) -> Survey {
+    pub(crate) fn into_survey(self) -> Survey {
         self.survey
     }
 
@@ -185,7 +185,7 @@ impl<'a> Salvage<'a> {
     }
 
     /// Writes the planned files. Recovery rebuilds the indexes and the leader epochs.
-    pub fn apply(&self) -> io::Result<()> {
+    pub(crate) fn apply(&self) -> io::Result<()> {
         let partition_dir = self.partition_dir;
         if self.gaps.are_allowed() && !self.survey.lost.is_empty() {
             partition_dir.disk.open(&partition_dir.path.join(SALVAGE_MARKER), OpenMode::CreateOrWrite)?;

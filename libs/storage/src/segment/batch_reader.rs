@@ -17,17 +17,17 @@ pub(crate) struct BatchReader<'a> {
 
 impl<'a> BatchReader<'a> {
     /// Reads nothing from position `end` on.
-    pub fn new(file: &'a dyn DiskFile, end: u64) -> BatchReader<'a> {
+    pub(crate) fn new(file: &'a dyn DiskFile, end: u64) -> BatchReader<'a> {
         BatchReader { file, end, buffer: Vec::new(), buffer_position: 0 }
     }
 
     /// The header at `position`, unverified.
-    pub fn header(&mut self, position: u64) -> io::Result<Option<BatchHeader>> {
+    pub(crate) fn header(&mut self, position: u64) -> io::Result<Option<BatchHeader>> {
         Ok(parse_header(self.bytes(position, BATCH_HEADER_BYTES)?))
     }
 
     /// The batch at `position`, or what is wrong with it.
-    pub fn verified(&mut self, position: u64) -> io::Result<Result<BatchHeader, &'static str>> {
+    pub(crate) fn verified(&mut self, position: u64) -> io::Result<Result<BatchHeader, &'static str>> {
         let Some(header) = self.header(position)? else { return Ok(Err("no batch begins here")) };
         let (mut at, end) = (position + CRC_COVERS_FROM, position + header.size_bytes() as u64);
         let mut crc = 0;

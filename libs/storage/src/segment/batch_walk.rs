@@ -37,7 +37,7 @@ pub(crate) struct FoundBatch {
 
 impl Step {
     /// For a caller that treats damage and the end alike.
-    pub fn batch(self) -> Option<FoundBatch> {
+    pub(crate) fn batch(self) -> Option<FoundBatch> {
         match self {
             Step::Batch(found) => Some(found),
             Step::End | Step::Invalid => None,
@@ -48,7 +48,7 @@ impl Step {
     ///
     /// # Errors
     /// [`ReadError::Corrupt`] with `offset`.
-    pub fn intact(self, offset: Offset) -> Result<Option<FoundBatch>, ReadError> {
+    pub(crate) fn intact(self, offset: Offset) -> Result<Option<FoundBatch>, ReadError> {
         match self {
             Step::Batch(found) => Ok(Some(found)),
             Step::End => Ok(None),
@@ -59,19 +59,19 @@ impl Step {
 
 impl FoundBatch {
     /// Where the next batch begins.
-    pub fn end(&self) -> u64 {
+    pub(crate) fn end(&self) -> u64 {
         self.position + self.header.size_bytes() as u64
     }
 }
 
 impl<'a> BatchWalk<'a> {
     /// Begins at `position`, which must be the start of a batch, and reads nothing from `end` on.
-    pub fn new(file: &'a dyn DiskFile, position: u64, end: u64) -> BatchWalk<'a> {
+    pub(crate) fn new(file: &'a dyn DiskFile, position: u64, end: u64) -> BatchWalk<'a> {
         BatchWalk { file, position, end, buffer: Vec::new(), buffer_start: 0, chunk: CHUNK_MIN }
     }
 
     /// The batch at `position`, without reading ahead.
-    pub fn one(file: &dyn DiskFile, position: u64, end: u64) -> io::Result<Option<FoundBatch>> {
+    pub(crate) fn one(file: &dyn DiskFile, position: u64, end: u64) -> io::Result<Option<FoundBatch>> {
         let mut bytes = [0; BATCH_HEADER_BYTES];
         if file.read_at(&mut bytes, position)? < BATCH_HEADER_BYTES {
             return Ok(None);
@@ -81,7 +81,7 @@ impl<'a> BatchWalk<'a> {
 
     /// # Errors
     /// Only I/O errors. Bytes that are not a batch give [`Step::Invalid`], again at each call.
-    pub fn next(&mut self) -> io::Result<Step> {
+    pub(crate) fn next(&mut self) -> io::Result<Step> {
         let position = self.position;
         if position >= self.end {
             return Ok(Step::End);
@@ -101,7 +101,7 @@ impl<'a> BatchWalk<'a> {
     }
 
     /// The next batch; `None` at the end and at bytes that are no batch.
-    pub fn next_batch(&mut self) -> io::Result<Option<FoundBatch>> {
+    pub(crate) fn next_batch(&mut self) -> io::Result<Option<FoundBatch>> {
         Ok(self.next()?.batch())
     }
 

@@ -21,26 +21,26 @@ pub(crate) enum Gaps {
 
 impl Gaps {
     /// `cleaned_offset`: from `cleaner-offset-checkpoint`.
-    pub fn unmarked(is_compacted: bool, cleaned_offset: Offset) -> Gaps {
+    pub(crate) fn unmarked(is_compacted: bool, cleaned_offset: Offset) -> Gaps {
         let gaps = if cleaned_offset > Offset::ZERO { Gaps::Possible(cleaned_offset) } else { Gaps::None };
         gaps.with_policy(is_compacted)
     }
 
-    pub fn with_marker<'a>(self, names: impl Iterator<Item = &'a String>) -> Gaps {
+    pub(crate) fn with_marker<'a>(self, names: impl Iterator<Item = &'a String>) -> Gaps {
         find_marker(names).map_or(self, Gaps::Marked)
     }
 
-    pub fn with_policy(self, is_compacted: bool) -> Gaps {
+    pub(crate) fn with_policy(self, is_compacted: bool) -> Gaps {
         if is_compacted && !matches!(self, Gaps::Marked(_)) { Gaps::Possible(Offset::MAX) } else { self }
     }
 
     /// Whether offsets may be missing before a batch.
-    pub fn are_allowed(self) -> bool {
+    pub(crate) fn are_allowed(self) -> bool {
         self != Gaps::None
     }
 
     /// Whether the last batch of a segment may end before `segment_end`.
-    pub fn may_end_before(self, segment_end: Offset) -> bool {
+    pub(crate) fn may_end_before(self, segment_end: Offset) -> bool {
         match self {
             Gaps::None => false,
             Gaps::Possible(below) | Gaps::Marked(below) => segment_end <= below,

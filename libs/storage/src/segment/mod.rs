@@ -51,7 +51,7 @@ pub(crate) struct SegmentEnd {
 }
 
 impl Segment {
-    pub fn new(partition_dir: &Arc<PartitionDir>, base_offset: Offset, end: SegmentEnd) -> Segment {
+    pub(crate) fn new(partition_dir: &Arc<PartitionDir>, base_offset: Offset, end: SegmentEnd) -> Segment {
         Segment {
             partition_dir: Arc::clone(partition_dir),
             base_offset,
@@ -68,7 +68,7 @@ impl Segment {
     }
 
     /// Takes the open files of a cleaned segment by their suffix. No file is opened by name until [`Segment::release`].
-    pub fn adopt(&self, file_of: impl Fn(&str) -> Option<Arc<dyn DiskFile>>) -> io::Result<()> {
+    pub(crate) fn adopt(&self, file_of: impl Fn(&str) -> Option<Arc<dyn DiskFile>>) -> io::Result<()> {
         self.log.adopt(&self.partition_dir, self.base_offset, LOG, file_of(LOG).ok_or(io::ErrorKind::NotFound)?);
         let indexes = [self.offset_index.file(), self.time_index.file(), self.txn_index.file()];
         indexes.into_iter().try_for_each(|index| index.adopt(&file_of))?;
@@ -76,25 +76,25 @@ impl Segment {
     }
 
     /// The same segment with its files closed.
-    pub fn reopened(&self) -> Segment {
+    pub(crate) fn reopened(&self) -> Segment {
         let mut segment = Segment::new(&self.partition_dir, self.base_offset, self.end());
         segment.txn_index.share_entries(&self.txn_index);
         segment
     }
 
     /// The `.log` file, opened at its first use.
-    pub fn log(&self) -> io::Result<&Arc<dyn DiskFile>> {
+    pub(crate) fn log(&self) -> io::Result<&Arc<dyn DiskFile>> {
         self.log.handle(&self.partition_dir, self.base_offset, LOG, OpenMode::Write)
     }
 
     /// The `.log` file with a descriptor that stays open as long as it is held: for sendfile and for syncs.
-    pub fn pinned_log(&self) -> io::Result<Arc<dyn DiskFile>> {
+    pub(crate) fn pinned_log(&self) -> io::Result<Arc<dyn DiskFile>> {
         self.log()?;
         self.log.pinned()
     }
 
     /// Lets the files be closed, after the segment was sealed.
-    pub fn release(&self) {
+    pub(crate) fn release(&self) {
         self.log.release();
         for index in [self.offset_index.file(), self.time_index.file(), self.txn_index.file()] {
             index.release();
@@ -102,7 +102,7 @@ impl Segment {
     }
 
     /// Whether any of its files is open.
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         let indexes = [self.offset_index.file(), self.time_index.file(), self.txn_index.file()];
         self.log.opened().is_some() || indexes.iter().any(|file| file.opened().is_some())
     }
@@ -111,34 +111,34 @@ impl Segment {
     ///
     /// # Errors
     /// `AlreadyExists`: the file exists, and may hold another log's bytes.
-    pub fn create_log(&self) -> io::Result<()> {
+    pub(crate) fn create_log(&self) -> io::Result<()> {
         self.log.handle(&self.partition_dir, self.base_offset, LOG, OpenMode::CreateNew).map(drop)
     }
 
-    pub fn end(&self) -> SegmentEnd {
+    pub(crate) fn end(&self) -> SegmentEnd {
         let (relative, size) = unpack(self.end.load(Ordering::Acquire));
         SegmentEnd { next_offset: self.base_offset.plus(i64::from(relative)), size }
     }
 
     /// Shows readers what the writer has appended.
-    pub fn publish_end(&self, end: SegmentEnd) {
+    pub(crate) fn publish_end(&self, end: SegmentEnd) {
         let slot = self.append_count.fetch_add(1, Ordering::Relaxed) % EARLIER_ENDS;
         self.earlier_ends[slot].store(self.end.load(Ordering::Relaxed), Ordering::Relaxed);
         self.end.store(pack(relative(self.base_offset, end.next_offset), end.size), Ordering::Release);
     }
 
     /// `offset` relative to the base offset, clamped to the range of an index entry.
-    pub fn relative(&self, offset: Offset) -> u32 {
+    pub(crate) fn relative(&self, offset: Offset) -> u32 {
         relative(self.base_offset, offset)
     }
 
     /// As [`Segment::search`]. `None` may be damage, so it is no reason to go on in the next segment.
-    pub fn find(&self, offset: Offset, end: SegmentEnd) -> io::Result<Option<FoundBatch>> {
+    pub(crate) fn find(&self, offset: Offset, end: SegmentEnd) -> io::Result<Option<FoundBatch>> {
         Ok(self.search(offset, end)?.batch())
     }
 
     /// The first batch whose last offset is at least `offset`, within `end`.
-    pub fn search(&self, offset: Offset, end: SegmentEnd) -> io::Result<Step> {
+    pub(crate) fn search(&self, offset: Offset, end: SegmentEnd) -> io::Result<Step> {
         let file = &**self.log()?;
         if let Some(position) = self.recent_end(offset, end)
             && let Some(found) = BatchWalk::one(file, position, u64::from(end.size))?
@@ -161,7 +161,7 @@ impl Segment {
     }
 
     /// The position and the offset after the last batch that lies wholly below `offset`.
-    pub fn end_below(&self, offset: Offset, end: SegmentEnd) -> io::Result<(u64, Offset)> {
+    pub(crate) fn end_below(&self, offset: Offset, end: SegmentEnd) -> io::Result<(u64, Offset)> {
         let indexed = self.indexed_before(offset.plus(-1), end)?;
         let mut walk = BatchWalk::new(&**self.log()?, indexed.map_or(0, |found| found.position), u64::from(end.size));
         let mut below = (0, self.base_offset);
@@ -172,14 +172,14 @@ impl Segment {
     }
 
     /// The batch of the last index entry at or below `offset`. A wrong entry is ignored.
-    pub fn indexed_before(&self, offset: Offset, end: SegmentEnd) -> io::Result<Option<FoundBatch>> {
+    pub(crate) fn indexed_before(&self, offset: Offset, end: SegmentEnd) -> io::Result<Option<FoundBatch>> {
         let Some(entry) = self.index_entry_before(offset, end)? else { return Ok(None) };
         self.verify(entry.relative_offset, entry.position, end)
     }
 
     /// A position and the offset there, from which a verification of the batch that holds `offset` begins. It may lie some batches
     /// earlier: a search by offset would skip a batch whose offsets are damaged.
-    pub fn boundary_before(&self, offset: Offset, end: SegmentEnd) -> io::Result<(u64, Offset)> {
+    pub(crate) fn boundary_before(&self, offset: Offset, end: SegmentEnd) -> io::Result<(u64, Offset)> {
         let before = self.indexed_before(offset.plus(-1), end)?.filter(|before| before.header.next_offset() <= offset);
         let Some(before) = before else { return Ok((0, self.base_offset)) };
         // The index confirms that batch's offsets, but only its successor or its CRC confirms its length.
@@ -192,14 +192,19 @@ impl Segment {
     }
 
     /// The last index entry at or below `offset`, unverified.
-    pub fn index_entry_before(&self, offset: Offset, end: SegmentEnd) -> io::Result<Option<OffsetPosition>> {
+    pub(crate) fn index_entry_before(&self, offset: Offset, end: SegmentEnd) -> io::Result<Option<OffsetPosition>> {
         let relative = self.relative(offset);
         let near = self.offset_index.number_at(relative, self.relative(end.next_offset))?;
         Ok(self.offset_index.lookup(relative, near)?.map(|(_, entry)| entry))
     }
 
     /// The batch that an index entry points to; `None` if there is no such batch.
-    pub fn verify(&self, relative_offset: u32, position: u32, end: SegmentEnd) -> io::Result<Option<FoundBatch>> {
+    pub(crate) fn verify(
+        &self,
+        relative_offset: u32,
+        position: u32,
+        end: SegmentEnd,
+    ) -> io::Result<Option<FoundBatch>> {
         let found = BatchWalk::new(&**self.log()?, u64::from(position), u64::from(end.size)).next_batch()?;
         let true_entry = |found: &FoundBatch| self.relative(found.header.last_offset()) == relative_offset;
         let found = found.filter(true_entry);
@@ -211,7 +216,7 @@ impl Segment {
     }
 
     /// The largest timestamp of any batch within `end`; `None` if there is none.
-    pub fn max_timestamp(&self, end: SegmentEnd) -> io::Result<Option<Timestamp>> {
+    pub(crate) fn max_timestamp(&self, end: SegmentEnd) -> io::Result<Option<Timestamp>> {
         // The time index has the largest timestamp up to the last offset index entry. Read the batches after that.
         let indexed = self.indexed_before(Offset(end.next_offset.0 - 1), end)?;
         let mut largest = self.time_index.last()?.map(|entry| entry.timestamp);
@@ -223,7 +228,7 @@ impl Segment {
     }
 
     /// As [`Segment::max_timestamp`], for the records within `offsets` that consumers get.
-    pub fn max_timestamp_within(
+    pub(crate) fn max_timestamp_within(
         &self,
         offsets: &Range<Offset>,
         end: SegmentEnd,
@@ -247,32 +252,32 @@ impl Segment {
     }
 
     /// Remembers that a read ended where the batch of `next_offset` begins.
-    pub fn remember_end(&self, next_offset: Offset, position: u64) {
+    pub(crate) fn remember_end(&self, next_offset: Offset, position: u64) {
         let relative = self.relative(next_offset);
         let Ok(position) = u32::try_from(position) else { return };
         self.recent[relative as usize % RECENT].store(pack(relative, position), Ordering::Relaxed);
     }
 
     /// The suffix of each index, and the length that its file must have at least.
-    pub fn index_lens(&self) -> [(&'static str, u64); 2] {
+    pub(crate) fn index_lens(&self) -> [(&'static str, u64); 2] {
         [self.offset_index.file().known_len(), self.time_index.file().known_len()]
     }
 
-    pub fn mark_index_damaged(&self) {
+    pub(crate) fn mark_index_damaged(&self) {
         self.index_damaged.store(true, Ordering::Relaxed);
     }
 
-    pub fn is_index_damaged(&self) -> bool {
+    pub(crate) fn is_index_damaged(&self) -> bool {
         self.index_damaged.load(Ordering::Relaxed)
     }
 
     /// The position at which a recent append began with `offset`.
-    pub fn appended_at(&self, offset: Offset, end: SegmentEnd) -> Option<u64> {
+    pub(crate) fn appended_at(&self, offset: Offset, end: SegmentEnd) -> Option<u64> {
         self.earlier_ends.iter().find_map(|word| position_in(word, self.relative(offset), end))
     }
 
     /// The position at which a recent read or append ended with the batch before `offset`.
-    pub fn recent_end(&self, offset: Offset, end: SegmentEnd) -> Option<u64> {
+    pub(crate) fn recent_end(&self, offset: Offset, end: SegmentEnd) -> Option<u64> {
         let wanted = self.relative(offset);
         position_in(&self.recent[wanted as usize % RECENT], wanted, end).or_else(|| self.appended_at(offset, end))
     }

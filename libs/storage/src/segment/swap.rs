@@ -32,7 +32,7 @@ enum Operation {
 }
 
 impl Swap {
-    pub fn of_cleaned(base_offset: Offset, suffixes: &[&str], replaced: &[Offset]) -> Swap {
+    pub(crate) fn of_cleaned(base_offset: Offset, suffixes: &[&str], replaced: &[Offset]) -> Swap {
         let names: Vec<String> = suffixes.iter().map(|suffix| partition_dir::file_name(base_offset, suffix)).collect();
         let mut swap = Swap::default();
         swap.step(
@@ -57,7 +57,7 @@ impl Swap {
     }
 
     /// After a shortage the next call continues with the operation that was refused.
-    pub fn run(&mut self, partition_dir: &PartitionDir, retired: &mut Vec<PathBuf>) -> io::Result<()> {
+    pub(crate) fn run(&mut self, partition_dir: &PartitionDir, retired: &mut Vec<PathBuf>) -> io::Result<()> {
         while let Some(operation) = self.0.front() {
             match operation {
                 Operation::Rename { from, to } => {

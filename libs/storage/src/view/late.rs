@@ -18,7 +18,7 @@ pub(crate) struct LateRanges {
 }
 
 impl LateRanges {
-    pub fn change<T>(&self, change: impl FnOnce(&mut Vec<LateRange>) -> T) -> T {
+    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Vec<LateRange>) -> T) -> T {
         let mut ranges = self.ranges.lock();
         let result = change(&mut ranges);
         self.next_offset.store(ranges.last().map_or(0, |last| last.next_offset.0), Ordering::Release);

@@ -3,9 +3,9 @@
 mod cleaner;
 mod corpus;
 #[path = "../../../../tests/fuzz/src/corpus_replay.rs"]
-mod corpus_replay;
+pub mod corpus_replay;
 #[path = "../../../../tests/fuzz/src/counting_allocator.rs"]
-mod counting_allocator;
+pub mod counting_allocator;
 mod crash;
 mod damage;
 mod damaged_reads;
@@ -21,9 +21,9 @@ mod removal;
 mod restart;
 mod shortage;
 #[path = "../../../../tests/fuzz/src/storage_targets.rs"]
-mod storage_targets;
+pub mod storage_targets;
 mod support;
 mod time;
 mod txn_index;
 #[path = "../../../../tests/fuzz/src/uncounted_disk.rs"]
-mod uncounted_disk;
+pub mod uncounted_disk;

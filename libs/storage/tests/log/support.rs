@@ -16,42 +16,42 @@ use thalweg_wire::compression::Compression;
 use thalweg_wire::records::{ControlRecord, RecordBatchBuilder};
 use thalweg_world::disk::{Disk, SimDisk};
 
-pub const TOPIC_ID: TopicId = TopicId([7; 16]);
+pub(crate) const TOPIC_ID: TopicId = TopicId([7; 16]);
 
-pub fn tp() -> TopicPartition {
+pub(crate) fn tp() -> TopicPartition {
     TopicPartition::new(TopicName::new("topic").unwrap(), PartitionIndex(0))
 }
 
-pub fn dir_path() -> &'static Path {
+pub(crate) fn dir_path() -> &'static Path {
     Path::new("/data")
 }
 
-pub fn partition_path(name: &str) -> PathBuf {
+pub(crate) fn partition_path(name: &str) -> PathBuf {
     dir_path().join("topic-0").join(name)
 }
 
-pub fn identity() -> DirIdentity {
+pub(crate) fn identity() -> DirIdentity {
     DirIdentity { cluster_id: "cluster".into(), node_id: NodeId(1), new_directory_id: TopicId([9; 16]) }
 }
 
-pub fn open_dir(disk: &SimDisk) -> Result<LogDir, LogDirError> {
+pub(crate) fn open_dir(disk: &SimDisk) -> Result<LogDir, LogDirError> {
     LogDir::open(Arc::new(disk.clone()) as Arc<dyn Disk>, dir_path(), &identity(), LogDirConfig::default())
 }
 
 /// Segments of a few batches, an index entry every other batch.
-pub fn small_config() -> LogConfig {
+pub(crate) fn small_config() -> LogConfig {
     LogConfig { segment_bytes: 1500, index_interval_bytes: 150, ..LogConfig::default() }
 }
 
 /// The log of [`tp`], made if it is not there.
-pub fn open_log(dir: &LogDir, config: LogConfig) -> Result<PartitionLog, OpenError> {
+pub(crate) fn open_log(dir: &LogDir, config: LogConfig) -> Result<PartitionLog, OpenError> {
     match dir.create_partition(&tp(), TOPIC_ID, config.clone()) {
         Err(OpenError::Exists { .. }) => dir.open_partition(&tp(), TOPIC_ID, config),
         other => other,
     }
 }
 
-pub fn new_log(config: LogConfig) -> (SimDisk, LogDir, PartitionLog) {
+pub(crate) fn new_log(config: LogConfig) -> (SimDisk, LogDir, PartitionLog) {
     let disk = SimDisk::new();
     let dir = open_dir(&disk).unwrap();
     let mut log = open_log(&dir, config).unwrap();
@@ -60,21 +60,21 @@ pub fn new_log(config: LogConfig) -> (SimDisk, LogDir, PartitionLog) {
 }
 
 /// `count` records that say what they are.
-pub fn batch(tag: i64, count: i64) -> Vec<u8> {
+pub(crate) fn batch(tag: i64, count: i64) -> Vec<u8> {
     build(RecordBatchBuilder::new(Compression::None), tag, count)
 }
 
-pub fn idempotent(id: i64, epoch: i16, sequence: i32, count: i64) -> Vec<u8> {
+pub(crate) fn idempotent(id: i64, epoch: i16, sequence: i32, count: i64) -> Vec<u8> {
     let builder = RecordBatchBuilder::new(Compression::None);
     build(builder.producer(ProducerId(id), ProducerEpoch(epoch), sequence), i64::from(sequence), count)
 }
 
-pub fn transactional(id: i64, epoch: i16, sequence: i32, count: i64) -> Vec<u8> {
+pub(crate) fn transactional(id: i64, epoch: i16, sequence: i32, count: i64) -> Vec<u8> {
     let builder = RecordBatchBuilder::new(Compression::None).transactional();
     build(builder.producer(ProducerId(id), ProducerEpoch(epoch), sequence), i64::from(sequence), count)
 }
 
-pub fn marker(id: i64, epoch: i16, committed: bool) -> Vec<u8> {
+pub(crate) fn marker(id: i64, epoch: i16, committed: bool) -> Vec<u8> {
     let end = if committed {
         ControlRecord::Commit { coordinator_epoch: 1 }
     } else {
@@ -92,17 +92,17 @@ fn build(mut builder: RecordBatchBuilder, tag: i64, count: i64) -> Vec<u8> {
     builder.build().unwrap().to_vec()
 }
 
-pub fn append(log: &mut PartitionLog, batch: Vec<u8>) -> Result<AppendInfo, AppendError> {
+pub(crate) fn append(log: &mut PartitionLog, batch: Vec<u8>) -> Result<AppendInfo, AppendError> {
     let epoch = log.latest_epoch().unwrap_or(LeaderEpoch(0));
     log.append(&batch, Timestamp(1000), epoch, AppendOrigin::Client)
 }
 
 /// A client's batch as the log has it.
-pub fn stamped(batch: &[u8], base_offset: Offset, epoch: LeaderEpoch) -> Vec<u8> {
+pub(crate) fn stamped(batch: &[u8], base_offset: Offset, epoch: LeaderEpoch) -> Vec<u8> {
     [&thalweg_wire::batch::stamped(batch, base_offset, epoch), &batch[BATCH_HEADER_BYTES..]].concat()
 }
 
-pub fn flush(log: &mut PartitionLog) {
+pub(crate) fn flush(log: &mut PartitionLog) {
     if let Some(ticket) = log.flush_ticket() {
         let outcome = ticket.sync();
         log.flushed(outcome).unwrap();
@@ -110,12 +110,12 @@ pub fn flush(log: &mut PartitionLog) {
 }
 
 /// Every byte from the log's start to its end, read as a consumer would.
-pub fn contents(view: &ReadView) -> Vec<u8> {
+pub(crate) fn contents(view: &ReadView) -> Vec<u8> {
     contents_from(view, view.log_start_offset(), 400)
 }
 
 /// As [`contents`], from an offset on, in reads of `max_bytes`.
-pub fn contents_from(view: &ReadView, from: Offset, max_bytes: usize) -> Vec<u8> {
+pub(crate) fn contents_from(view: &ReadView, from: Offset, max_bytes: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut from = from;
     loop {

@@ -15,13 +15,13 @@ pub(super) trait Reusable: Default + 'static {
 pub(super) struct Lent<T: Reusable>(Option<T>);
 
 impl<T> Spares<T> {
-    pub const fn new() -> Spares<T> {
+    pub(super) const fn new() -> Spares<T> {
         Spares(Mutex::new(Vec::new()))
     }
 }
 
 impl<T: Reusable> Lent<T> {
-    pub fn take() -> Lent<T> {
+    pub(super) fn take() -> Lent<T> {
         let spare = T::spares().0.lock().ok().and_then(|mut spares| spares.pop());
         Lent(Some(spare.unwrap_or_default()))
     }

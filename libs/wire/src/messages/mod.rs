@@ -2,7 +2,7 @@
 //!
 //! Names are Kafka's, as snake case. Error codes stay numbers here: an answer may carry one that we do not know.
 
-pub mod add_offsets_to_txn;
+pub(crate) mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
 pub mod alter_client_quotas;
 pub mod alter_configs;
@@ -34,13 +34,13 @@ pub mod describe_topic_partitions;
 pub mod describe_transactions;
 pub mod describe_user_scram_credentials;
 pub mod elect_leaders;
-pub mod end_txn;
+pub(crate) mod end_txn;
 pub mod fetch;
 pub mod find_coordinator;
-pub mod heartbeat;
+pub(crate) mod heartbeat;
 pub mod incremental_alter_configs;
-pub mod init_producer_id;
-pub mod inspect;
+pub(crate) mod init_producer_id;
+pub(crate) mod inspect;
 pub mod join_group;
 pub mod leave_group;
 pub mod list_config_resources;
@@ -54,8 +54,8 @@ pub mod offset_delete;
 pub mod offset_fetch;
 pub mod offset_for_leader_epoch;
 pub mod produce;
-pub mod sasl_authenticate;
-pub mod sasl_handshake;
+pub(crate) mod sasl_authenticate;
+pub(crate) mod sasl_handshake;
 pub mod share_acknowledge;
 pub mod share_fetch;
 pub mod share_group_describe;
@@ -64,7 +64,7 @@ pub mod streams_group_describe;
 pub mod streams_group_heartbeat;
 pub mod sync_group;
 pub mod txn_offset_commit;
-pub mod unregister_broker;
+pub(crate) mod unregister_broker;
 pub mod update_features;
 pub mod write_txn_markers;
 

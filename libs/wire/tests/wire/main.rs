@@ -4,12 +4,12 @@ mod allocation;
 mod batches;
 mod corpus;
 #[path = "../../../../tests/fuzz/src/corpus_replay.rs"]
-mod corpus_replay;
+pub mod corpus_replay;
 #[path = "../../../../tests/fuzz/src/counting_allocator.rs"]
-mod counting_allocator;
+pub mod counting_allocator;
 mod differential;
 mod golden;
 mod round_trip;
 mod support;
 #[path = "../../../../tests/fuzz/src/wire_targets.rs"]
-mod wire_targets;
+pub mod wire_targets;

@@ -5,20 +5,20 @@ use thalweg_wire::codec::{FieldSpec, Kind};
 use thalweg_wire::messages::MessageSpec;
 
 /// A body and where its numbers lie.
-pub struct Sample {
+pub(crate) struct Sample {
     pub bytes: Vec<u8>,
     pub numbers: Vec<Number>,
 }
 
 /// A number on the wire: a value, a length or a count.
 #[derive(Clone, Copy, Debug)]
-pub struct Number {
+pub(crate) struct Number {
     pub position: usize,
     pub form: Form,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub(crate) enum Form {
     Int8,
     Int16,
     Int32,
@@ -29,7 +29,7 @@ pub enum Form {
 /// A body of `info` in `version`; the same seed gives the same body.
 ///
 /// Tagged fields are present and not at their default, so that the body is the one canonical form of its value.
-pub fn sample(info: &MessageSpec, version: i16, seed: u64) -> Sample {
+pub(crate) fn sample(info: &MessageSpec, version: i16, seed: u64) -> Sample {
     let mut writer = Writer {
         out: BytesMut::new(),
         numbers: Vec::new(),
@@ -43,7 +43,7 @@ pub fn sample(info: &MessageSpec, version: i16, seed: u64) -> Sample {
 }
 
 /// Every message in every version that it knows.
-pub fn every_version(all: Vec<MessageSpec>) -> impl Iterator<Item = (MessageSpec, i16)> {
+pub(crate) fn every_version(all: Vec<MessageSpec>) -> impl Iterator<Item = (MessageSpec, i16)> {
     all.into_iter().flat_map(|info| (info.version_min..=info.version_max).map(move |version| (info, version)))
 }
 
@@ -190,10 +190,10 @@ impl Writer {
 }
 
 /// SplitMix64: a seed gives the same numbers on every machine.
-pub struct Random(pub u64);
+pub(crate) struct Random(pub u64);
 
 impl Random {
-    pub fn next(&mut self) -> u64 {
+    pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ z >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -201,7 +201,7 @@ impl Random {
         z ^ z >> 31
     }
 
-    pub fn below(&mut self, bound: u64) -> u64 {
+    pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound
     }
 }

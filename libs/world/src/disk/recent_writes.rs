@@ -16,25 +16,25 @@ pub(super) struct RecentWrites {
 struct Window<const PERIOD_SECONDS: u64>([Option<(Instant, u64)>; 2]);
 
 impl RecentWrites {
-    pub fn note(&mut self, position: u64, now: Instant) {
+    pub(super) fn note(&mut self, position: u64, now: Instant) {
         self.cached.note(position, now);
         self.just_written.note(position, now);
     }
 
     /// A read at `position` would have waited for the disk.
-    pub fn note_miss(&mut self, position: u64, now: Instant) {
+    pub(super) fn note_miss(&mut self, position: u64, now: Instant) {
         if self.is_just_written(position, now) {
             self.just_written = Window::default();
         }
     }
 
     /// A guess for file systems that cannot tell.
-    pub fn is_cached(&self, position: u64, now: Instant) -> bool {
+    pub(super) fn is_cached(&self, position: u64, now: Instant) -> bool {
         self.cached.contains(position, now)
     }
 
     /// See [`super::DiskFile::is_just_written`].
-    pub fn is_just_written(&self, position: u64, now: Instant) -> bool {
+    pub(super) fn is_just_written(&self, position: u64, now: Instant) -> bool {
         self.just_written.contains(position, now)
     }
 }

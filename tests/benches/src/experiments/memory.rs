@@ -13,7 +13,7 @@ use crate::report::{Report, Table};
 use crate::servers::Thalweg;
 use crate::stats::number;
 
-pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
+pub(super) fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     let count = if bench.quick { 100 } else { 1_000 };
     let folder = tempfile::tempdir_in(&bench.dir)?;
     let start = |name: &str| Thalweg::start(&node.binary, &folder.path().join(name));

@@ -24,7 +24,7 @@ use crate::servers::{Spawned, free_addresses, listens};
 
 /// The size of the cluster in the experiment `metadata`.
 #[derive(Args, Clone, Copy, Debug, Default)]
-pub struct MetadataSize {
+pub(crate) struct MetadataSize {
     /// For the experiment `metadata`: partitions, in topics of 100 with three replicas.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(100..))]
     partitions: u32,
@@ -43,7 +43,7 @@ struct Site {
     nodes: Vec<Spawned>,
 }
 
-pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
+pub(super) fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     let folder = bench.dir.join("metadata");
     fs::create_dir_all(&folder)?;
     let ports = free_addresses(2 * COORDINATORS + 2)?;

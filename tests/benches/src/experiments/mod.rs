@@ -18,8 +18,8 @@ use anyhow::{Context, Result, anyhow};
 use clap::ValueEnum;
 use thalweg_model::Durability;
 
-pub use self::metadata::MetadataSize;
-pub use self::pair::Pairs;
+pub(crate) use self::metadata::MetadataSize;
+pub(crate) use self::pair::Pairs;
 use crate::load::{Batch, FranzGo, Limits, ProduceLoad, StockLoad, Target, Topic, Wanted, produce};
 use crate::machine::{settle_disks, touch_memory};
 use crate::report::{Report, progress};
@@ -28,7 +28,7 @@ use crate::stats::Series;
 
 /// In the order in which they are run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Experiment {
+pub(crate) enum Experiment {
     Stock,
     Transactions,
     Queue,
@@ -42,23 +42,23 @@ pub enum Experiment {
 
 impl Experiment {
     /// Whether other programs make all of its load, so that the build of this one does not change its figures.
-    pub fn has_external_load(self) -> bool {
+    pub(crate) fn has_external_load(self) -> bool {
         matches!(self, Experiment::Stock | Experiment::Replicas | Experiment::Pipelines)
     }
 
-    pub fn name(self) -> String {
+    pub(crate) fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
     /// The number of nodes of the pair that it shares with other experiments.
-    pub fn shared_node_count(self) -> Option<usize> {
+    pub(crate) fn shared_node_count(self) -> Option<usize> {
         use Experiment::*;
         let uses_one = matches!(self, Stock | Transactions | Queue);
         uses_one.then_some(1).or((self == Replicas).then_some(3))
     }
 
     /// What the peers' folder is asked for.
-    pub fn software(wanted: &[Experiment]) -> Vec<&'static str> {
+    pub(crate) fn software(wanted: &[Experiment]) -> Vec<&'static str> {
         let mut names = vec!["kafka", "franz-go"];
         if wanted.contains(&Experiment::Stock) {
             names.extend(["java", "librdkafka"]);
@@ -71,7 +71,7 @@ impl Experiment {
         names
     }
 
-    pub fn run(self, bench: &Bench, pairs: &mut Pairs, report: &mut Report) -> Result<()> {
+    pub(crate) fn run(self, bench: &Bench, pairs: &mut Pairs, report: &mut Report) -> Result<()> {
         let node = || bench.node.as_ref().context("it needs --binary");
         match self {
             Experiment::Stock => stock::one_node(bench, pairs.get(bench, node()?, 1)?, report),
@@ -92,7 +92,7 @@ impl Experiment {
 
 /// What every experiment needs.
 #[derive(Debug)]
-pub struct Bench {
+pub(crate) struct Bench {
     pub node: Option<Node>,
     pub kafka: Option<Cluster>,
     /// Only loads whose description holds this.
@@ -115,14 +115,20 @@ pub struct Bench {
 
 /// The Thalweg node that the loads go to.
 #[derive(Debug)]
-pub struct Node {
+pub(crate) struct Node {
     pub binary: PathBuf,
     pub cluster: Cluster,
 }
 
 impl Bench {
     /// Starts the node.
-    pub fn start(binary: Option<&Path>, software: Software, dir: &Path, runs: usize, quick: bool) -> Result<Bench> {
+    pub(crate) fn start(
+        binary: Option<&Path>,
+        software: Software,
+        dir: &Path,
+        runs: usize,
+        quick: bool,
+    ) -> Result<Bench> {
         let mut targets = Vec::new();
         let node = match binary {
             None => None,
@@ -151,7 +157,7 @@ impl Bench {
     }
 
     /// Adds Kafka to the targets, when it was fetched, and warms them all.
-    pub fn prepare_targets(&mut self) -> Result<()> {
+    pub(crate) fn prepare_targets(&mut self) -> Result<()> {
         if let Ok(found) = self.software.get("kafka") {
             progress("starting Kafka");
             let cluster = Kafka::start(found, &self.dir.join("kafka"), 1)?;
@@ -161,7 +167,7 @@ impl Bench {
         self.warm()
     }
 
-    pub fn franz_go(&self) -> Result<FranzGo> {
+    pub(crate) fn franz_go(&self) -> Result<FranzGo> {
         let found = self.software.get("franz-go").map_err(|reason| anyhow!("needs franz-go from --peers: {reason}"))?;
         Ok(FranzGo { program: found.place.clone(), producer: None, ca: None })
     }
@@ -184,7 +190,7 @@ impl Bench {
     }
 
     /// The stock load at `rate` records a second, or without a limit at 0.
-    pub fn stock_load(&self, topic: &str, rate: u32) -> Result<StockLoad> {
+    pub(crate) fn stock_load(&self, topic: &str, rate: u32) -> Result<StockLoad> {
         let (client, topic) = (self.franz_go()?, topic.to_owned());
         // At the top rate, a lead would leave a backlog that counts for the measurement.
         let lead = if rate == 0 { Duration::ZERO } else { self.scaled(Duration::from_secs(1)) };
@@ -221,11 +227,11 @@ impl Bench {
         Ok(all)
     }
 
-    pub fn wants(&self, load: &str) -> bool {
+    pub(crate) fn wants(&self, load: &str) -> bool {
         self.load.as_ref().is_none_or(|wanted| load.contains(wanted))
     }
 
-    pub fn stop(self) -> Result<()> {
+    pub(crate) fn stop(self) -> Result<()> {
         let clusters = self.node.map(|node| node.cluster).into_iter().chain(self.kafka);
         clusters.into_iter().try_for_each(Cluster::stop)
     }

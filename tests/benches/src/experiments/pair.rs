@@ -15,11 +15,11 @@ use crate::stats::number;
 
 /// The pairs that are running.
 #[derive(Debug, Default)]
-pub struct Pairs(Vec<Pair>);
+pub(crate) struct Pairs(Vec<Pair>);
 
 impl Pairs {
     /// Starts and warms the pair, unless it is running with all its nodes.
-    pub fn get(&mut self, bench: &Bench, node: &Node, node_count: usize) -> Result<&mut Pair> {
+    pub(crate) fn get(&mut self, bench: &Bench, node: &Node, node_count: usize) -> Result<&mut Pair> {
         self.0.retain_mut(|pair| pair.clusters.iter_mut().all(Cluster::is_running));
         let index = self.0.iter().position(|pair| pair.node_count == node_count).unwrap_or(self.0.len());
         if index == self.0.len() {
@@ -31,14 +31,14 @@ impl Pairs {
     }
 
     /// Ends the pairs that none of `experiments` uses.
-    pub fn keep_for(&mut self, experiments: &[Experiment]) {
+    pub(crate) fn keep_for(&mut self, experiments: &[Experiment]) {
         self.0.retain(|pair| experiments.iter().any(|one| one.shared_node_count() == Some(pair.node_count)));
     }
 }
 
 /// Dropping it kills the nodes and removes their data.
 #[derive(Debug)]
-pub struct Pair {
+pub(crate) struct Pair {
     /// Thalweg, then Kafka if it was fetched.
     pub clusters: Vec<Cluster>,
     pub node_count: usize,
@@ -48,7 +48,7 @@ pub struct Pair {
 }
 
 impl Pair {
-    pub fn start(bench: &Bench, node: &Node, node_count: usize) -> Result<Pair> {
+    pub(crate) fn start(bench: &Bench, node: &Node, node_count: usize) -> Result<Pair> {
         let folder = tempfile::tempdir_in(&bench.dir)?;
         let home = folder.path().join("thalweg");
         let mut clusters = vec![match node_count {
@@ -62,17 +62,17 @@ impl Pair {
         Ok(Pair { clusters, node_count, warm_up: String::new(), folder })
     }
 
-    pub fn targets(&self) -> Vec<Target> {
+    pub(crate) fn targets(&self) -> Vec<Target> {
         self.clusters.iter().map(Cluster::target).collect()
     }
 
     /// Holds the data of all nodes.
-    pub fn folder(&self) -> &Path {
+    pub(crate) fn folder(&self) -> &Path {
         self.folder.path()
     }
 
     /// Waits until a deleted topic's files are gone. Thalweg removes them after 10 s, which would slow the next system's turn.
-    pub fn await_removal(&self, topic: &str) -> Result<()> {
+    pub(crate) fn await_removal(&self, topic: &str) -> Result<()> {
         let began = Instant::now();
         while has_folder(self.folder(), &format!("{topic}-")) {
             ensure!(began.elapsed() < REMOVED_WITHIN, "the files of the deleted topic {topic} are still there");
@@ -83,7 +83,7 @@ impl Pair {
 
     /// Repeats `round` on Kafka until three rounds in a row fail to improve its figure by 5 %, or for `seconds_max`.
     /// Returns a sentence with the figures.
-    pub fn warm_kafka(
+    pub(crate) fn warm_kafka(
         &self,
         bench: &Bench,
         (figure, better): (&str, Better),
@@ -147,7 +147,7 @@ fn has_folder(dir: &Path, prefix: &str) -> bool {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum Better {
+pub(crate) enum Better {
     Higher,
     Lower,
 }

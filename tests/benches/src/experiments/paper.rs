@@ -16,7 +16,7 @@ use crate::report::{Report, Table, progress};
 use crate::servers::{ActiveMq, Nats, RabbitMq};
 use crate::stats::{Series, number};
 
-pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
+pub(super) fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     report.section("paper", "The Kafka paper's experiment");
     report.paragraph(ABOUT);
     let mut sides = sides(bench);

@@ -36,7 +36,7 @@ struct Side {
     tls: Target,
 }
 
-pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
+pub(super) fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     let software = bench.software.get("kafka").map_err(|reason| anyhow!("needs Kafka from --peers: {reason}"))?;
     let folder = tempfile::tempdir_in(&bench.dir)?;
     let certificate = Certificate::create(folder.path())?;

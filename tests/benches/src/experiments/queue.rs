@@ -10,7 +10,7 @@ use crate::report::{Report, Table, progress};
 use crate::servers::RabbitMq;
 use crate::stats::Series;
 
-pub fn run(bench: &Bench, pair: &Pair, report: &mut Report) -> Result<()> {
+pub(super) fn run(bench: &Bench, pair: &Pair, report: &mut Report) -> Result<()> {
     let (client, job_count, mut topic_count) = (bench.franz_go()?, if bench.quick { 20_000 } else { 1_000_000 }, 0);
     let mut measure = |side: &Side| {
         topic_count += 1;

@@ -13,7 +13,7 @@ use thalweg_proto::v1::registry_client::RegistryClient;
 use tokio::task::JoinHandle;
 
 /// Its tasks end with the runtime.
-pub struct StandIn {
+pub(super) struct StandIn {
     client: Arc<CoordinatorClient>,
     id: i32,
     epoch: i64,
@@ -23,7 +23,7 @@ pub struct StandIn {
 
 impl StandIn {
     /// Returns once the broker may lead.
-    pub async fn join(coordinators: Vec<String>, id: i32, address: SocketAddr) -> Result<StandIn> {
+    pub(super) async fn join(coordinators: Vec<String>, id: i32, address: SocketAddr) -> Result<StandIn> {
         let client = Arc::new(CoordinatorClient::new(coordinators));
         let (listener, host, port) = ("PLAINTEXT".to_owned(), address.ip().to_string(), address.port().into());
         let request = &v1::RegisterBrokerRequest {
@@ -55,12 +55,12 @@ impl StandIn {
         Ok(StandIn { client, id, epoch: registered.broker_epoch, heartbeats })
     }
 
-    pub fn has_kept_lease(&self) -> bool {
+    pub(super) fn has_kept_lease(&self) -> bool {
         !self.heartbeats.is_finished()
     }
 
     /// Reads the image, and then the feed in the background. Returns the number of partitions in the image.
-    pub async fn follow_feed(&self) -> Result<usize> {
+    pub(super) async fn follow_feed(&self) -> Result<usize> {
         let request = &v1::FeedRequest { broker_id: self.id, broker_epoch: self.epoch, ..Default::default() };
         let call = |channel| async move { RegistryClient::new(channel).feed(request.clone()).await };
         let (mut feed, mut count) = (self.client.call(PATIENCE, call).await?, 0);
@@ -75,7 +75,7 @@ impl StandIn {
     }
 
     /// Asks what a scrape of `/metrics/topic` asks. Returns the number of offsets.
-    pub async fn scrape(&self) -> Result<usize> {
+    pub(super) async fn scrape(&self) -> Result<usize> {
         let request = v1::PositionsRequest { broker_id: self.id };
         let call = |channel| async move { LagsClient::new(channel).fetch_positions(request).await };
         let (mut pages, mut count) = (self.client.call(PATIENCE, call).await?, 0);
@@ -92,12 +92,12 @@ async fn is_fenced(client: &CoordinatorClient, heartbeat: &v1::BrokerHeartbeatRe
     Ok(client.call(PATIENCE, call).await?.fenced)
 }
 
-pub fn check(error: Option<&v1::KafkaError>) -> Result<()> {
+pub(super) fn check(error: Option<&v1::KafkaError>) -> Result<()> {
     match error {
         Some(error) if error.code != 0 => bail!("error {}: {}", error.code, error.message),
         Some(_) | None => Ok(()),
     }
 }
 
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);

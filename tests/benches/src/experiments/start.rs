@@ -8,7 +8,7 @@ use super::{Bench, FIXED_RATE_BYTES, Node, series};
 use crate::report::{Report, Table};
 use crate::servers::{Cluster, Kafka, Thalweg};
 
-pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
+pub(super) fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     let folder = tempfile::tempdir_in(&bench.dir)?;
     let (ours, theirs) = (folder.path().join("thalweg"), folder.path().join("kafka"));
     let mut starts: Vec<Box<dyn Fn() -> Result<Cluster>>> = vec![Box::new(|| Thalweg::start(&node.binary, &ours))];

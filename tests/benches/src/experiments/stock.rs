@@ -12,7 +12,7 @@ use crate::machine::write_synced;
 use crate::report::{Report, Table};
 use crate::stats::{Series, mb_per_s};
 
-pub fn one_node(bench: &Bench, pair: &Pair, report: &mut Report) -> Result<()> {
+pub(super) fn one_node(bench: &Bench, pair: &Pair, report: &mut Report) -> Result<()> {
     report.section("stock", "Stock clients on one node");
     report.paragraph(&format!(
         "The [stock load](#method) runs for {} s without a limit, and as long at 10,000 records a second. The top rate and its \
@@ -24,7 +24,7 @@ pub fn one_node(bench: &Bench, pair: &Pair, report: &mut Report) -> Result<()> {
     compare(bench, pair, &rows, report)
 }
 
-pub fn three_nodes(bench: &Bench, pair: &Pair, report: &mut Report) -> Result<()> {
+pub(super) fn three_nodes(bench: &Bench, pair: &Pair, report: &mut Report) -> Result<()> {
     report.section("replicas", "Stock clients with three replicas");
     report.paragraph(
         "The same measurement on three nodes, which share the cores and the disk. CPU is the sum of the three. When the \

@@ -8,7 +8,7 @@ use crate::aims::Aim;
 use crate::load::Target;
 use crate::report::{Report, Table, progress};
 
-pub fn run(bench: &Bench, pair: &Pair, report: &mut Report) -> Result<()> {
+pub(super) fn run(bench: &Bench, pair: &Pair, report: &mut Report) -> Result<()> {
     let (client, targets, mut topic_count) = (bench.franz_go()?, pair.targets(), 0);
     // The figures are those of `HEADER`.
     let mut measure = |target: &Target, producer_count: u32| -> Result<[f64; 4]> {

@@ -16,7 +16,7 @@ use thalweg_world::disk::RealDisk;
 
 use super::Step;
 
-pub fn append() -> Result<Step> {
+pub(crate) fn append() -> Result<Step> {
     let (folder, mut log) = empty()?;
     let mut sequence = 0;
     Ok(Box::new(move || {
@@ -27,7 +27,7 @@ pub fn append() -> Result<Step> {
     }))
 }
 
-pub fn find() -> Result<Step> {
+pub(crate) fn find() -> Result<Step> {
     let (folder, mut log) = empty()?;
     for sequence in 0..BATCHES {
         append_one(&mut log, sequence)?;

@@ -21,13 +21,13 @@ use thalweg_wire::messages::{FetchRequest, ProduceRequest, ProduceResponse};
 
 use super::{Step, records};
 
-pub fn decode_produce() -> Result<Step> {
+pub(crate) fn decode_produce() -> Result<Step> {
     let data = PartitionProduceData { index: 0, records: Some(records::batch(1)?) };
     let topic = TopicProduceData { name: "orders".into(), partition_data: vec![data], ..TopicProduceData::default() };
     decode(&ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data: vec![topic], ..ProduceRequest::default() }, 11)
 }
 
-pub fn encode_produce() -> Result<Step> {
+pub(crate) fn encode_produce() -> Result<Step> {
     Ok(Box::new(|| {
         let partition = PartitionProduceResponse { base_offset: 7, ..PartitionProduceResponse::default() };
         let topic = TopicProduceResponse {
@@ -43,7 +43,7 @@ pub fn encode_produce() -> Result<Step> {
     }))
 }
 
-pub fn decode_fetch() -> Result<Step> {
+pub(crate) fn decode_fetch() -> Result<Step> {
     let partitions = (0..10).map(|partition| FetchPartition {
         partition,
         fetch_offset: 100,
@@ -65,7 +65,7 @@ fn decode<R: Message + 'static>(request: &R, version: i16) -> Result<Step> {
     }))
 }
 
-pub fn encode_fetch() -> Result<Step> {
+pub(crate) fn encode_fetch() -> Result<Step> {
     Ok(Box::new(|| {
         let partition = |partition_index| FetchAnswerPartition {
             data: PartitionData { partition_index, high_watermark: 100, ..PartitionData::default() },
@@ -86,7 +86,7 @@ pub fn encode_fetch() -> Result<Step> {
 }
 
 /// A consumer's next fetch of partitions where nothing has happened.
-pub fn fetch_session() -> Result<Step> {
+pub(crate) fn fetch_session() -> Result<Step> {
     let wanted = |partition| Wanted {
         key: PartitionKey { topic: TopicKey::Id(TOPIC), partition: PartitionIndex(partition) },
         topic_id: TOPIC,

@@ -10,11 +10,11 @@ use thalweg_wire::records::{ProduceRules, RecordBatchBuilder, Records, check_pro
 
 use super::Step;
 
-pub fn check_many() -> Result<Step> {
+pub(crate) fn check_many() -> Result<Step> {
     check(batch(RECORDS)?)
 }
 
-pub fn check_one() -> Result<Step> {
+pub(crate) fn check_one() -> Result<Step> {
     check(batch(1)?)
 }
 
@@ -32,7 +32,7 @@ fn check(batch: Bytes) -> Result<Step> {
     }))
 }
 
-pub fn read() -> Result<Step> {
+pub(crate) fn read() -> Result<Step> {
     let batch = batch(RECORDS)?;
     Ok(Box::new(move || {
         let mut bytes = 0;
@@ -44,7 +44,7 @@ pub fn read() -> Result<Step> {
     }))
 }
 
-pub fn build() -> Result<Step> {
+pub(crate) fn build() -> Result<Step> {
     Ok(Box::new(|| {
         black_box(batch(RECORDS)?);
         Ok(())
@@ -52,7 +52,7 @@ pub fn build() -> Result<Step> {
 }
 
 /// Records of 200 bytes without keys.
-pub fn batch(records: usize) -> Result<Bytes> {
+pub(crate) fn batch(records: usize) -> Result<Bytes> {
     let mut builder = RecordBatchBuilder::new(Compression::None);
     for number in 0..records {
         builder.append(Timestamp(number as i64), None, Some(&[b'x'; 200]), &[]);

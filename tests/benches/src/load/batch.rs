@@ -9,7 +9,7 @@ use thalweg_world::Clock;
 
 /// One batch of equal records without keys, encoded.
 #[derive(Clone, Debug)]
-pub struct Batch {
+pub(crate) struct Batch {
     pub bytes: Bytes,
     pub record_count: u64,
     /// All values together.
@@ -18,14 +18,14 @@ pub struct Batch {
 
 impl Batch {
     /// As many records with values of `value_bytes` random bytes as fit into `batch_bytes_max`, at least one.
-    pub fn of(value_bytes: usize, batch_bytes_max: usize) -> Result<Batch> {
+    pub(crate) fn of(value_bytes: usize, batch_bytes_max: usize) -> Result<Batch> {
         let mut value = vec![0; value_bytes];
         rand::rng().fill(value.as_mut_slice());
         Batch::from_values(std::iter::repeat(value), batch_bytes_max)
     }
 
     /// As many of `values` as fit into `batch_bytes_max`, at least one.
-    pub fn from_values(values: impl Iterator<Item = Vec<u8>>, batch_bytes_max: usize) -> Result<Batch> {
+    pub(crate) fn from_values(values: impl Iterator<Item = Vec<u8>>, batch_bytes_max: usize) -> Result<Batch> {
         let timestamp = Clock::real().wall();
         let mut builder = RecordBatchBuilder::new(Compression::None);
         let mut value_bytes = 0;

@@ -19,7 +19,7 @@ use crate::process::thread_cpu;
 
 /// Messages of one size, to or from partition 0.
 #[derive(Clone, Copy, Debug)]
-pub struct Messages {
+pub(crate) struct Messages {
     pub count: u64,
     pub value_bytes: usize,
     /// Records of a batch; each batch is a request.
@@ -32,13 +32,13 @@ pub struct Messages {
 
 /// What the client took.
 #[derive(Clone, Copy, Debug)]
-pub struct Took {
+pub(crate) struct Took {
     pub elapsed: Duration,
     pub client_cpu: Duration,
 }
 
 /// Sends with `acks=1`; every request must be acknowledged at the next offset.
-pub fn send(topic: &Topic, messages: &Messages) -> Result<Took> {
+pub(crate) fn send(topic: &Topic, messages: &Messages) -> Result<Took> {
     let mut connection = Connection::open(topic.leader(0)?)?;
     let value = vec![0x5a; messages.value_bytes];
     let in_flight = usize::try_from((messages.window / messages.per_batch).max(1))?;
@@ -68,7 +68,7 @@ pub fn send(topic: &Topic, messages: &Messages) -> Result<Took> {
 }
 
 /// Reads `messages.count` records from `offset`; the next fetch is under way while the last one's records are read.
-pub fn receive(topic: &Topic, mut offset: i64, messages: &Messages) -> Result<Took> {
+pub(crate) fn receive(topic: &Topic, mut offset: i64, messages: &Messages) -> Result<Took> {
     let mut connection = Connection::open(topic.leader(0)?)?;
     let (began, cpu) = (Instant::now(), thread_cpu());
     let mut read = 0;

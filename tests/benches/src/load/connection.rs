@@ -14,7 +14,7 @@ use super::input::Input;
 
 /// A connection that frames requests and takes answers in order.
 #[derive(Debug)]
-pub struct Connection {
+pub(crate) struct Connection {
     output: Socket,
     /// Requests that have not left yet.
     queued: Vec<u8>,
@@ -24,7 +24,7 @@ pub struct Connection {
 
 /// Both halves of a connection by one descriptor: thousands are open at a time.
 #[derive(Clone, Debug)]
-pub struct Socket(Arc<TcpStream>);
+pub(crate) struct Socket(Arc<TcpStream>);
 
 impl Read for Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
@@ -39,12 +39,12 @@ impl Socket {
 }
 
 impl Connection {
-    pub fn open(address: SocketAddr) -> Result<Connection> {
+    pub(crate) fn open(address: SocketAddr) -> Result<Connection> {
         Connection::with(address, READ_BUFFER_BYTES)
     }
 
     /// With a buffer so small that thousands fit.
-    pub fn open_small(address: SocketAddr) -> Result<Connection> {
+    pub(crate) fn open_small(address: SocketAddr) -> Result<Connection> {
         Connection::with(address, 1024)
     }
 
@@ -59,14 +59,14 @@ impl Connection {
     }
 
     /// Sends one request and waits for its answer.
-    pub fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
+    pub(crate) fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response> {
         let mut frame = Frame::encode(request, version)?;
         let correlation_id = self.send(&mut frame)?;
         Ok(R::Response::decode_body(&self.answer::<R>(correlation_id, version)?, version)?)
     }
 
     /// Sends a frame under the next correlation id and returns that id.
-    pub fn send(&mut self, frame: &mut Frame) -> Result<i32> {
+    pub(crate) fn send(&mut self, frame: &mut Frame) -> Result<i32> {
         self.send_queued()?;
         let correlation_id = self.number(frame);
         self.output.write_all(&frame.bytes)?;
@@ -74,7 +74,7 @@ impl Connection {
     }
 
     /// As [`Connection::send`], but what can leave together does so in one write: at the latest when this side waits for answers.
-    pub fn queue(&mut self, frame: &mut Frame) -> Result<i32> {
+    pub(crate) fn queue(&mut self, frame: &mut Frame) -> Result<i32> {
         let correlation_id = self.number(frame);
         self.queued.extend_from_slice(&frame.bytes);
         if self.queued.len() >= QUEUED_BYTES_MAX {
@@ -99,7 +99,7 @@ impl Connection {
     }
 
     /// The body of the next answer, which must be the one to `correlation_id`.
-    pub fn answer<R: Request>(&mut self, correlation_id: i32, version: i16) -> Result<Bytes> {
+    pub(crate) fn answer<R: Request>(&mut self, correlation_id: i32, version: i16) -> Result<Bytes> {
         if self.input.is_drained() {
             self.send_queued()?;
         }
@@ -111,12 +111,12 @@ impl Connection {
 
 /// A request as it goes over the wire, size and header included.
 #[derive(Clone, Debug)]
-pub struct Frame {
+pub(crate) struct Frame {
     bytes: BytesMut,
 }
 
 impl Frame {
-    pub fn encode<R: Request>(request: &R, version: i16) -> Result<Frame> {
+    pub(crate) fn encode<R: Request>(request: &R, version: i16) -> Result<Frame> {
         let mut bytes = BytesMut::new();
         encode_request(&mut bytes, version, 0, Some("thalweg-bench"), request)?;
         Ok(Frame { bytes })

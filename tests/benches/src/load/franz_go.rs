@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use super::Target;
 
 #[derive(Clone, Debug)]
-pub struct FranzGo {
+pub(crate) struct FranzGo {
     pub program: String,
     /// A program that produces the stock load in place of franz-go.
     pub producer: Option<String>,
@@ -22,7 +22,7 @@ impl FranzGo {
     ///
     /// # Errors
     /// The client got an error, or read back a wrong result.
-    pub fn run<const N: usize>(&self, target: &Target, command: &str, flags: &str) -> Result<[f64; N]> {
+    pub(crate) fn run<const N: usize>(&self, target: &Target, command: &str, flags: &str) -> Result<[f64; N]> {
         let output =
             self.command(target, command, flags).output().with_context(|| format!("cannot run {}", self.program))?;
         ensure!(output.status.success(), "{command} on {}: {}", target.name, String::from_utf8_lossy(&output.stderr));
@@ -32,7 +32,7 @@ impl FranzGo {
     /// For a `command` that prints one line when its measurement begins, and its figures on the next.
     ///
     /// `begin` gets the first line. `end` gets the result of `begin` as soon as the figures are printed.
-    pub fn watch<const N: usize, B, E>(
+    pub(crate) fn watch<const N: usize, B, E>(
         &self,
         (target, command, flags): (&Target, &str, &str),
         begin: impl FnOnce(&str) -> Result<B>,

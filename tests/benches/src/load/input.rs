@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 /// Reads off a socket (or what stands for one) in large pieces.
 #[derive(Debug)]
-pub struct Input<S> {
+pub(crate) struct Input<S> {
     stream: S,
     buffer: Vec<u8>,
     /// What of `buffer` is filled and not yet taken.
@@ -16,17 +16,17 @@ pub struct Input<S> {
 }
 
 impl<S: Read> Input<S> {
-    pub fn with_buffer(stream: S, bytes: usize) -> Input<S> {
+    pub(crate) fn with_buffer(stream: S, bytes: usize) -> Input<S> {
         Input { stream, buffer: vec![0; bytes], start: 0, end: 0 }
     }
 
     /// Whether the next byte has to be waited for.
-    pub fn is_drained(&self) -> bool {
+    pub(crate) fn is_drained(&self) -> bool {
         self.start == self.end
     }
 
     /// The next `N` bytes.
-    pub fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
         let mut bytes = [0; N];
         for byte in &mut bytes {
             if self.start == self.end {
@@ -39,7 +39,7 @@ impl<S: Read> Input<S> {
     }
 
     /// The next frame, whole; for answers without records.
-    pub fn frame(&mut self) -> Result<Bytes> {
+    pub(crate) fn frame(&mut self) -> Result<Bytes> {
         let size = i32::from_be_bytes(self.array()?);
         let mut left = usize::try_from(size)?;
         ensure!(left <= SMALL_FRAME_BYTES_MAX, "an answer of {size} bytes");

@@ -2,7 +2,7 @@
 //! and not the client is what is measured.
 
 mod batch;
-pub mod client;
+pub(crate) mod client;
 mod connection;
 mod franz_go;
 mod input;
@@ -11,12 +11,13 @@ mod stock;
 mod threads;
 mod topic;
 
-pub use batch::Batch;
-pub use connection::Connection;
-pub use franz_go::FranzGo;
-pub use produce::{ProduceLoad, produce};
-pub use stock::{Sample, StockLoad};
-pub use topic::{Topic, Wanted};
+pub(crate) use batch::Batch;
+pub(crate) use connection::Connection;
+pub(crate) use franz_go::FranzGo;
+pub(crate) use produce::ProduceLoad;
+pub(crate) use produce::produce;
+pub(crate) use stock::{Sample, StockLoad};
+pub(crate) use topic::{Topic, Wanted};
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -25,7 +26,7 @@ use crate::process::Processes;
 
 /// A broker that a load can be put on.
 #[derive(Clone, Debug)]
-pub struct Target {
+pub(crate) struct Target {
     pub name: String,
     /// Of one of its brokers.
     pub address: SocketAddr,
@@ -36,7 +37,7 @@ pub struct Target {
 
 /// When a run of a load ends: at whichever comes first.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub(crate) struct Limits {
     pub duration: Duration,
     /// Of record values, over all connections.
     pub bytes: u64,

@@ -13,7 +13,7 @@ use super::{Batch, Connection, Limits, Topic};
 
 /// One batch, sent again and again.
 #[derive(Clone, Debug)]
-pub struct ProduceLoad {
+pub(crate) struct ProduceLoad {
     pub batch: Batch,
     /// -1 for all, 1 for the leader alone.
     pub acks: i16,
@@ -29,7 +29,7 @@ pub struct ProduceLoad {
 
 impl ProduceLoad {
     /// A single request to each of the partitions, over a connection each.
-    pub fn one_request_each(batch: &Batch, partition_count: i32) -> ProduceLoad {
+    pub(crate) fn one_request_each(batch: &Batch, partition_count: i32) -> ProduceLoad {
         ProduceLoad {
             batch: batch.clone(),
             acks: 1,
@@ -50,7 +50,7 @@ impl ProduceLoad {
 }
 
 /// Runs the load; every request must be acknowledged at the next offset.
-pub fn produce(topic: &Topic, load: &ProduceLoad) -> Result<()> {
+pub(crate) fn produce(topic: &Topic, load: &ProduceLoad) -> Result<()> {
     let connect = |connection| Producer::new(topic, connection * load.partitions_per_request, load);
     run_each(0..load.connection_count(), connect, |producer| producer.run(load))
 }

@@ -9,7 +9,7 @@ use crate::machine::disk_flushes;
 use crate::report::progress;
 
 #[derive(Clone, Debug)]
-pub struct StockLoad {
+pub(crate) struct StockLoad {
     pub client: FranzGo,
     pub topic: String,
     /// Of the topic, each `key=value`.
@@ -25,7 +25,7 @@ pub struct StockLoad {
 
 /// The figures of one run.
 #[derive(Clone, Copy, Debug)]
-pub struct Sample {
+pub(crate) struct Sample {
     pub records_per_s: f64,
     pub worst_second_records: f64,
     /// From the time a record was due until a consumer has it.
@@ -38,19 +38,19 @@ pub struct Sample {
 
 impl StockLoad {
     /// Creates the topic, with a replica on each node.
-    pub fn create(&self, target: &Target, partition_count: u32) -> Result<()> {
+    pub(crate) fn create(&self, target: &Target, partition_count: u32) -> Result<()> {
         let flags =
             format!("-topic={} -partitions={partition_count} -replicas={}", self.topic, target.processes.0.len());
         let flags = self.settings.iter().fold(flags, |flags, setting| format!("{flags} -set={setting}"));
         self.client.run::<0>(target, "create", &flags).map(drop)
     }
 
-    pub fn remove(&self, target: &Target) -> Result<()> {
+    pub(crate) fn remove(&self, target: &Target) -> Result<()> {
         self.client.run::<0>(target, "remove", &format!("-topic={}", self.topic)).map(drop)
     }
 
     /// Creates the topic on each target for the time of `measure`, and removes it even after a failure.
-    pub fn with_topic<T>(
+    pub(crate) fn with_topic<T>(
         &self,
         targets: &[Target],
         partition_count: u32,
@@ -66,7 +66,7 @@ impl StockLoad {
         result
     }
 
-    pub fn measure(&self, target: &Target) -> Result<Sample> {
+    pub(crate) fn measure(&self, target: &Target) -> Result<Sample> {
         let StockLoad { topic, rate, producer_flags, .. } = self;
         let (lead, duration) = (self.lead.as_millis(), self.duration.as_millis());
         let flags = format!("-topic={topic} -rate={rate} -lead={lead}ms -duration={duration}ms {producer_flags}");

@@ -15,7 +15,7 @@ use super::{Batch, Connection, ProduceLoad, Target, produce};
 
 /// A topic of its own for a measurement. Deleted with [`Topic::delete`], so that runs do not fill the disk.
 #[derive(Debug)]
-pub struct Topic {
+pub(crate) struct Topic {
     pub name: String,
     /// Of each partition; what is sent elsewhere would be refused.
     pub leaders: Vec<SocketAddr>,
@@ -23,7 +23,7 @@ pub struct Topic {
 
 /// How a topic is to be.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted {
+pub(crate) struct Wanted {
     pub partition_count: i32,
     /// With three replicas, two must have a record before it is acknowledged to `acks=all`.
     pub replication_factor: i16,
@@ -32,14 +32,14 @@ pub struct Wanted {
 
 impl Wanted {
     /// One partition on one broker.
-    pub fn single(durability: Durability) -> Wanted {
+    pub(crate) fn single(durability: Durability) -> Wanted {
         Wanted { partition_count: 1, replication_factor: 1, durability }
     }
 }
 
 impl Topic {
     /// Creates the topic and writes `batch` to each partition, so that files are open and its leaders are known.
-    pub fn create(target: &Target, name: &str, wanted: Wanted, batch: &Batch) -> Result<Topic> {
+    pub(crate) fn create(target: &Target, name: &str, wanted: Wanted, batch: &Batch) -> Result<Topic> {
         let mut topic = Topic::create_unwritten(target, name, wanted)?;
         topic.await_leaders(target, wanted.partition_count)?;
         topic.await_writable(&ProduceLoad::one_request_each(batch, wanted.partition_count))?;
@@ -47,7 +47,7 @@ impl Topic {
     }
 
     /// Creates the topic and does no more; its leaders are not known.
-    pub fn create_unwritten(target: &Target, name: &str, wanted: Wanted) -> Result<Topic> {
+    pub(crate) fn create_unwritten(target: &Target, name: &str, wanted: Wanted) -> Result<Topic> {
         let config = |name: &str, value: &str| CreatableTopicConfig { name: name.into(), value: Some(value.into()) };
         // A record of 1 MiB makes a batch that is a little larger than the default allows.
         let mut configs = vec![config("file.delete.delay.ms", "0"), config("max.message.bytes", "4194304")];
@@ -87,17 +87,17 @@ impl Topic {
         Ok(Topic { name: name.into(), leaders: Vec::new() })
     }
 
-    pub fn leader(&self, partition: i32) -> Result<SocketAddr> {
+    pub(crate) fn leader(&self, partition: i32) -> Result<SocketAddr> {
         let leader = usize::try_from(partition).ok().and_then(|index| self.leaders.get(index));
         leader.copied().with_context(|| format!("{} has no leader for partition {partition}", self.name))
     }
 
-    pub fn connect(&self, partition: i32) -> Result<Connection> {
+    pub(crate) fn connect(&self, partition: i32) -> Result<Connection> {
         Connection::open(self.leader(partition)?)
     }
 
     /// The end of partition 0, exclusive.
-    pub fn end_offset(&self) -> Result<i64> {
+    pub(crate) fn end_offset(&self) -> Result<i64> {
         let partition =
             ListOffsetsPartition { partition_index: 0, timestamp: LATEST, ..ListOffsetsPartition::default() };
         let topic = ListOffsetsTopic { name: self.name.clone(), partitions: vec![partition] };
@@ -112,7 +112,7 @@ impl Topic {
         Ok(partition.offset)
     }
 
-    pub fn delete(self, target: &Target) -> Result<()> {
+    pub(crate) fn delete(self, target: &Target) -> Result<()> {
         let request = DeleteTopicsRequest {
             topic_names: vec![self.name.as_str().into()],
             timeout_ms: TIMEOUT_MS,
@@ -126,7 +126,7 @@ impl Topic {
     }
 
     /// Waits until each partition has a leader, and keeps where it is.
-    pub fn await_leaders(&mut self, target: &Target, partition_count: i32) -> Result<()> {
+    pub(crate) fn await_leaders(&mut self, target: &Target, partition_count: i32) -> Result<()> {
         let began = Instant::now();
         while self.find_leaders(target)? != usize::try_from(partition_count)? {
             ensure!(began.elapsed() < LEADER_WITHIN, "not every partition of {} got a leader", self.name);
@@ -136,7 +136,7 @@ impl Topic {
     }
 
     /// Writes until all that `load` asks for is taken: Kafka answers "not the leader" for a moment after it named one.
-    pub fn await_writable(&self, load: &ProduceLoad) -> Result<()> {
+    pub(crate) fn await_writable(&self, load: &ProduceLoad) -> Result<()> {
         let began = Instant::now();
         loop {
             match produce(self, load) {

@@ -12,13 +12,13 @@ use super::spawned::{Spawned, free_address, listens};
 use crate::process::Processes;
 
 #[derive(Debug)]
-pub struct ActiveMq {
+pub(crate) struct ActiveMq {
     node: Spawned,
     pub address: SocketAddr,
 }
 
 impl ActiveMq {
-    pub fn start(software: &Found, folder: &Path) -> Result<ActiveMq> {
+    pub(crate) fn start(software: &Found, folder: &Path) -> Result<ActiveMq> {
         fs::create_dir_all(folder)?;
         let address = free_address()?;
         let mut command = Command::new("java");
@@ -29,11 +29,11 @@ impl ActiveMq {
         Ok(ActiveMq { node, address })
     }
 
-    pub fn processes(&self) -> Processes {
+    pub(crate) fn processes(&self) -> Processes {
         Processes(vec![self.node.process()])
     }
 
-    pub fn stop(self) -> Result<()> {
+    pub(crate) fn stop(self) -> Result<()> {
         self.node.stop()
     }
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 #[derive(Debug)]
-pub struct Certificate {
+pub(crate) struct Certificate {
     /// The certificate alone, for clients.
     pub file: PathBuf,
     /// The key, then the certificate.
@@ -15,7 +15,7 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    pub fn create(folder: &Path) -> Result<Certificate> {
+    pub(crate) fn create(folder: &Path) -> Result<Certificate> {
         let (file, keystore) = (folder.join("certificate.pem"), folder.join("keystore.pem"));
         let mut command = Command::new("openssl");
         command.args(["req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"]);
@@ -29,7 +29,7 @@ impl Certificate {
     }
 
     /// The properties with which Thalweg and Kafka present it.
-    pub fn settings(&self) -> [String; 2] {
+    pub(crate) fn settings(&self) -> [String; 2] {
         ["ssl.keystore.type=PEM".to_owned(), format!("ssl.keystore.location={}", self.keystore.display())]
     }
 }

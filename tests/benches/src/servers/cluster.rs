@@ -12,7 +12,7 @@ use crate::process::Processes;
 
 /// Running nodes of Thalweg or Kafka. Dropping it ends them.
 #[derive(Debug)]
-pub struct Cluster {
+pub(crate) struct Cluster {
     name: String,
     nodes: Vec<Spawned>,
     addresses: Vec<SocketAddr>,
@@ -22,12 +22,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub fn new(name: &str, nodes: Vec<Spawned>, addresses: Vec<SocketAddr>, is_thalweg: bool) -> Cluster {
+    pub(crate) fn new(name: &str, nodes: Vec<Spawned>, addresses: Vec<SocketAddr>, is_thalweg: bool) -> Cluster {
         Cluster { name: name.to_owned(), nodes, addresses, is_thalweg, ready_after: Duration::ZERO }
     }
 
     /// Waits until each broker names all of them.
-    pub fn await_ready(&mut self) -> Result<()> {
+    pub(crate) fn await_ready(&mut self) -> Result<()> {
         let addresses = &self.addresses;
         for (node, address) in self.nodes.iter_mut().zip(addresses) {
             let took = node.await_ready(|| broker_count(*address).is_ok_and(|count| count == addresses.len()))?;
@@ -36,7 +36,7 @@ impl Cluster {
         Ok(())
     }
 
-    pub fn target(&self) -> Target {
+    pub(crate) fn target(&self) -> Target {
         Target {
             name: self.name.clone(),
             address: self.addresses[0],
@@ -45,21 +45,21 @@ impl Cluster {
         }
     }
 
-    pub fn processes(&self) -> Processes {
+    pub(crate) fn processes(&self) -> Processes {
         Processes(self.nodes.iter().map(Spawned::process).collect())
     }
 
-    pub fn is_running(&mut self) -> bool {
+    pub(crate) fn is_running(&mut self) -> bool {
         self.nodes.iter_mut().all(Spawned::is_running)
     }
 
     /// SIGTERM to each, then waits.
-    pub fn stop(self) -> Result<()> {
+    pub(crate) fn stop(self) -> Result<()> {
         self.nodes.into_iter().try_for_each(Spawned::stop)
     }
 
     /// SIGKILL to each.
-    pub fn kill(self) -> Result<()> {
+    pub(crate) fn kill(self) -> Result<()> {
         self.nodes.into_iter().try_for_each(Spawned::kill)
     }
 }

@@ -13,16 +13,16 @@ use super::software::Found;
 use super::spawned::{Spawned, free_addresses};
 
 #[derive(Debug)]
-pub struct Kafka;
+pub(crate) struct Kafka;
 
 impl Kafka {
     /// One node or three. Data that is there is kept. Formatting is not part of the time to ready.
-    pub fn start(software: &Found, folder: &Path, node_count: usize) -> Result<Cluster> {
+    pub(crate) fn start(software: &Found, folder: &Path, node_count: usize) -> Result<Cluster> {
         Kafka::start_with(software, folder, node_count, &[])
     }
 
     /// With more properties, each `key=value`. They apply only to a folder without data.
-    pub fn start_with(software: &Found, folder: &Path, node_count: usize, settings: &[&str]) -> Result<Cluster> {
+    pub(crate) fn start_with(software: &Found, folder: &Path, node_count: usize, settings: &[&str]) -> Result<Cluster> {
         let addresses = ports(folder, 2 * node_count)?;
         let (clients, controllers) = addresses[..2 * node_count].split_at(node_count);
         let class_path = &software.place;
@@ -51,7 +51,11 @@ impl Kafka {
     }
 
     /// One node with a second listener, for TLS, and that listener's address. The folder has no data.
-    pub fn start_with_tls(software: &Found, folder: &Path, certificate: &Certificate) -> Result<(Cluster, SocketAddr)> {
+    pub(crate) fn start_with_tls(
+        software: &Found,
+        folder: &Path,
+        certificate: &Certificate,
+    ) -> Result<(Cluster, SocketAddr)> {
         let addresses = ports(folder, 3)?;
         let (client, controller, tls) = (addresses[0], addresses[1], addresses[2]);
         // Of two lines with the same key, Kafka takes the later one.

@@ -12,13 +12,13 @@ use super::spawned::{Spawned, free_address, listens};
 use crate::process::Processes;
 
 #[derive(Debug)]
-pub struct Nats {
+pub(crate) struct Nats {
     node: Spawned,
     pub address: SocketAddr,
 }
 
 impl Nats {
-    pub fn start(software: &Found, folder: &Path) -> Result<Nats> {
+    pub(crate) fn start(software: &Found, folder: &Path) -> Result<Nats> {
         fs::create_dir_all(folder)?;
         let address = free_address()?;
         let mut command = Command::new(&software.place);
@@ -28,11 +28,11 @@ impl Nats {
         Ok(Nats { node, address })
     }
 
-    pub fn processes(&self) -> Processes {
+    pub(crate) fn processes(&self) -> Processes {
         Processes(vec![self.node.process()])
     }
 
-    pub fn stop(self) -> Result<()> {
+    pub(crate) fn stop(self) -> Result<()> {
         self.node.stop()
     }
 }

@@ -12,7 +12,7 @@ use super::spawned::{Spawned, free_addresses, listens};
 use crate::process::{Process, Processes};
 
 #[derive(Debug)]
-pub struct RabbitMq {
+pub(crate) struct RabbitMq {
     node: Spawned,
     pub address: SocketAddr,
     beam: Process,
@@ -21,7 +21,7 @@ pub struct RabbitMq {
 }
 
 impl RabbitMq {
-    pub fn start(software: &Found, folder: &Path) -> Result<RabbitMq> {
+    pub(crate) fn start(software: &Found, folder: &Path) -> Result<RabbitMq> {
         fs::create_dir_all(folder)?;
         let addresses = free_addresses(3)?;
         let (address, distribution, mapper) = (addresses[0], addresses[1], addresses[2]);
@@ -49,11 +49,11 @@ impl RabbitMq {
         Ok(RabbitMq { node, address, beam: Process { pid: pid.trim().parse()? }, _mapper: epmd })
     }
 
-    pub fn processes(&self) -> Processes {
+    pub(crate) fn processes(&self) -> Processes {
         Processes(vec![self.beam])
     }
 
-    pub fn stop(self) -> Result<()> {
+    pub(crate) fn stop(self) -> Result<()> {
         self.node.stop()
     }
 }

@@ -8,13 +8,13 @@ use crate::report::progress;
 
 /// What was fetched, and why what could not be.
 #[derive(Debug, Default)]
-pub struct Software {
+pub(crate) struct Software {
     found: BTreeMap<&'static str, Result<Found, String>>,
 }
 
 /// One system's software.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub(crate) struct Found {
     /// A program, or a Java class path.
     pub place: String,
     pub version: String,
@@ -22,14 +22,14 @@ pub struct Found {
 
 impl Software {
     /// Asks for each of `names`; `folder` is `tests/benches/peers` of the clone.
-    pub fn fetch(folder: &Path, names: &[&'static str]) -> Software {
+    pub(crate) fn fetch(folder: &Path, names: &[&'static str]) -> Software {
         let found = names.iter().map(|name| (*name, fetch(folder, name))).collect();
         Software { found }
     }
 
     /// # Errors
     /// Why this system cannot be run here, in words for the report.
-    pub fn get(&self, name: &str) -> Result<&Found, String> {
+    pub(crate) fn get(&self, name: &str) -> Result<&Found, String> {
         match self.found.get(name) {
             Some(Ok(found)) => Ok(found),
             Some(Err(reason)) => Err(reason.clone()),
@@ -38,7 +38,7 @@ impl Software {
     }
 
     /// What is there, for the report.
-    pub fn versions(&self) -> String {
+    pub(crate) fn versions(&self) -> String {
         let shown = self.found.iter().map(|(name, found)| match found {
             Ok(found) => format!("{name} {}", found.version),
             Err(reason) => format!("{name} not run ({reason})"),

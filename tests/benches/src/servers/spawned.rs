@@ -16,7 +16,7 @@ use crate::process::Process;
 ///
 /// It leads a process group of its own, whose members all end with this program, however that ends.
 #[derive(Debug)]
-pub struct Spawned {
+pub(crate) struct Spawned {
     child: Child,
     log: PathBuf,
     began: Instant,
@@ -28,7 +28,7 @@ pub struct Spawned {
 struct Guard(Child);
 
 impl Spawned {
-    pub fn start(mut command: Command, log: &Path) -> Result<Spawned> {
+    pub(crate) fn start(mut command: Command, log: &Path) -> Result<Spawned> {
         let output = File::create(log).with_context(|| format!("cannot create {}", log.display()))?;
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output).process_group(0);
         let began = Instant::now();
@@ -43,7 +43,7 @@ impl Spawned {
         }
     }
 
-    pub fn process(&self) -> Process {
+    pub(crate) fn process(&self) -> Process {
         Process { pid: self.child.id() }
     }
 
@@ -51,7 +51,7 @@ impl Spawned {
     ///
     /// # Errors
     /// The process ended or was not ready in time; the message carries the end of its log.
-    pub fn await_ready(&mut self, mut is_ready: impl FnMut() -> bool) -> Result<Duration> {
+    pub(crate) fn await_ready(&mut self, mut is_ready: impl FnMut() -> bool) -> Result<Duration> {
         let asked = Instant::now();
         loop {
             if is_ready() {
@@ -71,12 +71,12 @@ impl Spawned {
     ///
     /// # Errors
     /// It did not end in time (and is killed).
-    pub fn stop(mut self) -> Result<()> {
+    pub(crate) fn stop(mut self) -> Result<()> {
         self.signal(Signal::TERM)?;
         self.await_end()
     }
 
-    pub fn is_running(&mut self) -> bool {
+    pub(crate) fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
@@ -92,13 +92,13 @@ impl Spawned {
     }
 
     /// SIGKILL, and waits for the end.
-    pub fn kill(mut self) -> Result<()> {
+    pub(crate) fn kill(mut self) -> Result<()> {
         self.child.kill()?;
         self.child.wait()?;
         Ok(())
     }
 
-    pub fn signal(&self, signal: Signal) -> Result<()> {
+    pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).context("no process id")?;
         Ok(kill_process(pid, signal)?)
     }
@@ -143,17 +143,17 @@ impl Drop for Spawned {
 }
 
 /// Free at this moment.
-pub fn free_address() -> Result<SocketAddr> {
+pub(super) fn free_address() -> Result<SocketAddr> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
 }
 
 /// Several that differ from each other.
-pub fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
+pub(crate) fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
     let listeners = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<std::io::Result<Vec<_>>>()?;
     listeners.iter().map(|listener| Ok(listener.local_addr()?)).collect()
 }
 
-pub fn listens(address: SocketAddr) -> bool {
+pub(crate) fn listens(address: SocketAddr) -> bool {
     TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok()
 }
 

@@ -12,21 +12,25 @@ use super::cluster::Cluster;
 use super::spawned::{Spawned, free_addresses};
 
 #[derive(Debug)]
-pub struct Thalweg;
+pub(crate) struct Thalweg;
 
 impl Thalweg {
     /// One node. Data that is there is kept.
-    pub fn start(binary: &Path, folder: &Path) -> Result<Cluster> {
+    pub(crate) fn start(binary: &Path, folder: &Path) -> Result<Cluster> {
         Thalweg::start_with(binary, folder, &[])
     }
 
     /// With more properties, each `key=value`.
-    pub fn start_with(binary: &Path, folder: &Path, settings: &[&str]) -> Result<Cluster> {
+    pub(crate) fn start_with(binary: &Path, folder: &Path, settings: &[&str]) -> Result<Cluster> {
         Thalweg::start_on(binary, folder, settings, &free_addresses(2)?)
     }
 
     /// One node with a second listener, for TLS, and that listener's address.
-    pub fn start_with_tls(binary: &Path, folder: &Path, certificate: &Certificate) -> Result<(Cluster, SocketAddr)> {
+    pub(crate) fn start_with_tls(
+        binary: &Path,
+        folder: &Path,
+        certificate: &Certificate,
+    ) -> Result<(Cluster, SocketAddr)> {
         let (addresses, settings) = (free_addresses(3)?, certificate.settings());
         let settings = settings.each_ref().map(String::as_str);
         Ok((Thalweg::start_on(binary, folder, &settings, &addresses)?, addresses[2]))
@@ -48,7 +52,7 @@ impl Thalweg {
     }
 
     /// Three nodes, each a broker and a coordinator, on a folder without data.
-    pub fn start_three(binary: &Path, folder: &Path, settings: &[&str]) -> Result<Cluster> {
+    pub(crate) fn start_three(binary: &Path, folder: &Path, settings: &[&str]) -> Result<Cluster> {
         fs::create_dir_all(folder)?;
         let addresses = free_addresses(9)?;
         let (clients, rest) = addresses.split_at(3);

@@ -13,7 +13,7 @@ use super::{FAULTS_END_MS, GROUP, REBALANCE_TIMEOUT_MS, SESSION_MS, TOPICS, Tp, 
 use crate::rng::Rng;
 
 #[derive(Default)]
-pub struct Classic {
+pub(super) struct Classic {
     pub next: Next,
     pub assignor: Assignor,
     /// The partitions in its last JoinGroup.
@@ -25,7 +25,7 @@ pub struct Classic {
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
-pub enum Assignor {
+pub(super) enum Assignor {
     /// Cooperative, and unknown to the coordinator.
     #[default]
     Own,
@@ -34,7 +34,7 @@ pub enum Assignor {
 }
 
 #[derive(Default)]
-pub enum Next {
+pub(super) enum Next {
     #[default]
     Join,
     /// With all members if it is the leader.
@@ -43,13 +43,13 @@ pub enum Next {
 }
 
 impl Classic {
-    pub fn is_joining(&self) -> bool {
+    pub(super) fn is_joining(&self) -> bool {
         matches!(self.next, Next::Join)
     }
 }
 
 impl Client {
-    pub fn classic_request(&mut self, coordinator: &Coordinator, rng: &mut Rng) -> Call {
+    pub(super) fn classic_request(&mut self, coordinator: &Coordinator, rng: &mut Rng) -> Call {
         let classic = self.classic.as_mut().expect("it is a classic client");
         let (group_id, member_id, generation_id) = (GROUP.to_owned(), self.id.clone(), self.epoch);
         let counts = std::array::from_fn(|topic| coordinator.partitions().filter(|tp| slot(tp) == topic).count());
@@ -97,7 +97,7 @@ impl Client {
         }
     }
 
-    pub fn classic_response(&mut self, reply: &Reply, lease_end_ms: u64) {
+    pub(super) fn classic_response(&mut self, reply: &Reply, lease_end_ms: u64) {
         let error = match reply {
             Reply::Join(joined) => joined.error.as_ref(),
             Reply::Sync(synced) => synced.error.as_ref(),

@@ -15,7 +15,7 @@ use super::{GROUP, REBALANCE_TIMEOUT_MS, SESSION_MS, TOPICS, Tp};
 use crate::rng::Rng;
 
 #[derive(Default)]
-pub struct Client {
+pub(super) struct Client {
     pub id: String,
     pub epoch: i32,
     pub topics: Vec<usize>,
@@ -38,7 +38,7 @@ pub struct Client {
 }
 
 impl Client {
-    pub fn new(is_classic: bool, rng: &mut Rng) -> Client {
+    pub(super) fn new(is_classic: bool, rng: &mut Rng) -> Client {
         let mut client = Client { topics: vec![0, 1], classic: is_classic.then(Classic::default), ..Client::default() };
         if !is_classic {
             client.id = format!("m{}", rng.below(1 << 40));
@@ -48,18 +48,18 @@ impl Client {
         client
     }
 
-    pub fn has_own_assignor(&self) -> bool {
+    pub(super) fn has_own_assignor(&self) -> bool {
         self.classic.as_ref().is_some_and(|classic| classic.assignor == Assignor::Own)
     }
 
-    pub fn resubscribe(&mut self, rng: &mut Rng) {
+    pub(super) fn resubscribe(&mut self, rng: &mut Rng) {
         if self.classic.is_none() {
             self.topics = (0..TOPICS.len()).filter(|_| rng.chance(600)).collect();
             self.reported = None;
         }
     }
 
-    pub fn stop(mut self, coordinator: &mut Coordinator, is_clean: bool) {
+    pub(super) fn stop(mut self, coordinator: &mut Coordinator, is_clean: bool) {
         self.cancel(coordinator);
         if is_clean && self.classic.is_some() {
             let members = vec![v1::LeavingMember { member_id: self.id, ..Default::default() }];
@@ -72,7 +72,7 @@ impl Client {
     }
 
     /// Returns the response that it handled.
-    pub fn step(&mut self, coordinator: &mut Coordinator, rng: &mut Rng, loss_per_mille: u32) -> Option<Reply> {
+    pub(super) fn step(&mut self, coordinator: &mut Coordinator, rng: &mut Rng, loss_per_mille: u32) -> Option<Reply> {
         let now_ms = coordinator.now_ms;
         if self.lease_end_ms.is_some_and(|end_ms| end_ms <= now_ms) {
             // A classic member keeps waiting at the barrier.
@@ -113,7 +113,7 @@ impl Client {
         reply
     }
 
-    pub fn start_again(&mut self) {
+    pub(super) fn start_again(&mut self) {
         (self.epoch, self.reported, self.lease_end_ms) = (0, None, None);
         self.assigned.clear();
         self.consuming.clear();
@@ -169,10 +169,10 @@ impl Client {
     }
 }
 
-pub fn code(error: Option<&KafkaError>) -> ErrorCode {
+pub(super) fn code(error: Option<&KafkaError>) -> ErrorCode {
     ErrorCode::from_code(error.map_or(0, |error| error.code as i16)).expect("the coordinator uses known codes")
 }
 
-pub fn is_retriable(code: ErrorCode) -> bool {
+pub(super) fn is_retriable(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress)
 }

@@ -16,7 +16,7 @@ use thalweg_proto::v1::{self, Assignor, Command, ConsumerSettings, OffsetRecord,
 use super::{FAULTS_END_MS, GROUP, SESSION_MS, TOPICS, Tp, slot};
 use crate::rng::Rng;
 
-pub struct Coordinator {
+pub(super) struct Coordinator {
     pub now_ms: u64,
     pub settings: ConsumerSettings,
     /// Without one, classic members send no settings, as below level 16.
@@ -39,7 +39,7 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    pub fn new(rng: &mut Rng) -> Coordinator {
+    pub(super) fn new(rng: &mut Rng) -> Coordinator {
         let machine = Machine::default();
         let mut coordinator = Coordinator {
             now_ms: 0,
@@ -91,18 +91,18 @@ impl Coordinator {
         self.apply(&command(Kind::UnfenceBroker(v1::UnfenceBroker { broker_id: id.into(), broker_epoch })));
     }
 
-    pub fn topic_id(&self, topic: usize) -> TopicId {
+    pub(super) fn topic_id(&self, topic: usize) -> TopicId {
         self.topic_ids[&topic]
     }
 
     /// Those that exist.
-    pub fn partitions(&self) -> impl Iterator<Item = Tp> {
+    pub(super) fn partitions(&self) -> impl Iterator<Item = Tp> {
         let of = |topic| self.machine.state().partitions_of(self.topic_id(topic)).map(move |(index, _)| (topic, index));
         self.topics.into_iter().flat_map(of)
     }
 
     /// Skips the topics that exist.
-    pub fn create(&mut self, slots: &[usize], partitions: i32) {
+    pub(super) fn create(&mut self, slots: &[usize], partitions: i32) {
         let missing = Vec::from_iter(slots.iter().filter(|slot| self.machine.state().topic(TOPICS[**slot]).is_none()));
         let topic =
             |name: &str| v1::NewTopic { name: name.into(), partitions, replication_factor: 1, ..Default::default() };
@@ -114,18 +114,18 @@ impl Coordinator {
         }
     }
 
-    pub fn delete(&mut self, slot: usize) {
+    pub(super) fn delete(&mut self, slot: usize) {
         let topics = vec![v1::TopicRef { name: TOPICS[slot].into(), ..Default::default() }];
         self.apply(&command(Kind::DeleteTopics(v1::DeleteTopics { topics })));
     }
 
-    pub fn grow(&mut self, topic: usize) {
+    pub(super) fn grow(&mut self, topic: usize) {
         let partitions = self.partitions().filter(|tp| slot(tp) == topic).count() as i32 + 1;
         let topics = vec![v1::GrowTopic { name: TOPICS[topic].into(), partitions, assignments: Vec::new() }];
         self.apply(&command(Kind::CreatePartitions(v1::CreatePartitions { topics, partitions_max: 100 })));
     }
 
-    pub fn shift_load(&mut self, rng: &mut Rng) {
+    pub(super) fn shift_load(&mut self, rng: &mut Rng) {
         let loads = self.partitions().map(|(topic, partition)| v1::PartitionLoad {
             topic_id: self.topic_id(topic).0.to_vec().into(),
             partition,
@@ -140,7 +140,7 @@ impl Coordinator {
     }
 
     /// Any prefix of the proposals commits. If the same node leads again, the last of them may do so after the new session starts.
-    pub fn fail_over(&mut self, rng: &mut Rng) {
+    pub(super) fn fail_over(&mut self, rng: &mut Rng) {
         self.proposed.truncate(rng.index(self.proposed.len() + 1));
         self.applied = None;
         let is_late = |(_, command): &(_, Command)| {
@@ -157,23 +157,23 @@ impl Coordinator {
     }
 
     /// All faults and pauses are over, and nothing was proposed for two session timeouts.
-    pub fn is_quiet(&self, pause_ends_ms: impl Iterator<Item = u64>) -> bool {
+    pub(super) fn is_quiet(&self, pause_ends_ms: impl Iterator<Item = u64>) -> bool {
         self.now_ms > pause_ends_ms.fold(self.proposed_at_ms.max(FAULTS_END_MS), u64::max) + 2 * SESSION_MS
     }
 
-    pub fn is_stable(&mut self, group_type: &str) -> bool {
+    pub(super) fn is_stable(&mut self, group_type: &str) -> bool {
         let filter = v1::ListRequest { states: vec!["Stable".to_owned()], types: vec![group_type.to_owned()] };
         let ticket = self.call(Call::List(filter));
         matches!(self.replies.get(&ticket), Some(Reply::List(list)) if list.groups.len() == 1)
     }
 
-    pub fn call(&mut self, call: Call) -> Ticket {
+    pub(super) fn call(&mut self, call: Call) -> Ticket {
         self.ticket_count += 1;
         self.notify(Event::Call(Ticket(self.ticket_count), call));
         Ticket(self.ticket_count)
     }
 
-    pub fn notify(&mut self, event: Event) {
+    pub(super) fn notify(&mut self, event: Event) {
         let (now, mut effects) = (MonoTime::ZERO.plus_ms(self.now_ms), Vec::new());
         if matches!(event, Event::Tick) && self.session.next_deadline() > now {
             return;
@@ -193,7 +193,7 @@ impl Coordinator {
     }
 
     /// Applies the next command, or tells the session the outcome of the last. Returns the offsets that a commit stored.
-    pub fn advance(&mut self) -> Vec<OffsetRecord> {
+    pub(super) fn advance(&mut self) -> Vec<OffsetRecord> {
         if let Some(event) = self.applied.take() {
             self.notify(event);
             return Vec::new();

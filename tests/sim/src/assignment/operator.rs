@@ -13,7 +13,7 @@ use crate::rng::Rng;
 
 /// It has one request in flight.
 #[derive(Default)]
-pub struct Operator {
+pub(super) struct Operator {
     /// The partitions that the coordinator has described as paused and released, since the last request to resume.
     pub released: BTreeSet<Tp>,
     /// The paused partitions whose offsets it has set, since the last request to resume.
@@ -25,7 +25,7 @@ pub struct Operator {
 }
 
 impl Operator {
-    pub fn step(&mut self, coordinator: &mut Coordinator, clients: &[Client], rng: &mut Rng) -> Option<String> {
+    pub(super) fn step(&mut self, coordinator: &mut Coordinator, clients: &[Client], rng: &mut Rng) -> Option<String> {
         if let Some(ticket) = self.in_flight {
             let reply = coordinator.replies.remove(&ticket);
             if reply.is_some() || ticket < coordinator.first_ticket {
@@ -83,7 +83,7 @@ impl Operator {
         }
     }
 
-    pub fn is_paused(&self, tp: &Tp) -> bool {
+    pub(super) fn is_paused(&self, tp: &Tp) -> bool {
         let names = |one: &SelectedTopic| {
             one.name == TOPICS[slot(tp)] && (one.partitions.is_empty() || one.partitions.contains(&tp.1))
         };
@@ -118,4 +118,4 @@ fn offset(tp: Tp, metadata: String) -> CommitOffset {
 }
 
 /// The metadata of the offsets that the operator sets.
-pub const SEEK: &str = "seek";
+pub(super) const SEEK: &str = "seek";

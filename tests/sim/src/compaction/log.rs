@@ -55,21 +55,21 @@ pub(super) struct Pass {
 }
 
 impl Log {
-    pub fn end(&self) -> Offset {
+    pub(super) fn end(&self) -> Offset {
         self.batches.last().map_or(Offset::ZERO, |last| last.offset.plus(1))
     }
 
-    pub fn last_epoch(&self) -> Option<LeaderEpoch> {
+    pub(super) fn last_epoch(&self) -> Option<LeaderEpoch> {
         self.batches.last().map(|last| last.epoch)
     }
 
     /// The index of the first batch at or after `offset`.
-    pub fn index_of(&self, offset: Offset) -> usize {
+    pub(super) fn index_of(&self, offset: Offset) -> usize {
         self.batches.partition_point(|batch| batch.offset < offset)
     }
 
     /// From the batches alone, as on a replica that has copied them.
-    pub fn end_of_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+    pub(super) fn end_of_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         let mut epochs = LeaderEpochs::default();
         for batch in &self.batches {
             epochs.assign(batch.epoch, batch.offset);
@@ -77,13 +77,13 @@ impl Log {
         epochs.end_offset(epoch, self.end())
     }
 
-    pub fn truncate(&mut self, to: Offset) {
+    pub(super) fn truncate(&mut self, to: Offset) {
         self.batches.truncate(self.index_of(to));
         self.cleaned_offset = self.cleaned_offset.min(self.end());
         self.flushed_offset = self.flushed_offset.min(self.end());
     }
 
-    pub fn table(&self, end: Offset) -> Table {
+    pub(super) fn table(&self, end: Offset) -> Table {
         let (mut table, mut outcomes, mut is_found) = (Table::default(), [None; PRODUCER_COUNT], [false; KEY_COUNT]);
         for batch in self.batches[..self.index_of(end)].iter().rev() {
             match batch.content {
@@ -102,11 +102,11 @@ impl Log {
         table
     }
 
-    pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
+    pub(super) fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         self.table(high_watermark).open.into_iter().flatten().fold(high_watermark, Offset::min)
     }
 
-    pub fn begin_pass(&mut self, rules: CleaningRules) -> Pass {
+    pub(super) fn begin_pass(&mut self, rules: CleaningRules) -> Pass {
         self.flushed_offset = self.end();
         let mut key_map = [None; KEY_COUNT];
         for index in self.index_of(rules.dirty.start)..self.index_of(rules.dirty.end) {
@@ -120,7 +120,7 @@ impl Log {
     }
 
     /// The cleaned batches of `pass.next_offset..to`, and the offset after the last expired tombstone or marker among them.
-    pub fn cleaned(&self, pass: &Pass, to: Offset) -> (Vec<Batch>, Option<Offset>) {
+    pub(super) fn cleaned(&self, pass: &Pass, to: Offset) -> (Vec<Batch>, Option<Offset>) {
         let (mut kept, mut removed_below, end) = (Vec::new(), None, self.index_of(to));
         for index in self.index_of(pass.next_offset)..end {
             let mut batch = self.batches[index];

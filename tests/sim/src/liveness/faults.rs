@@ -9,7 +9,7 @@ use crate::world::World;
 
 /// A closed port stops connections in one direction: their requests and their responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lasting {
+pub(super) enum Lasting {
     /// No other node reaches the broker's inter-broker port.
     Inbound(Node),
     /// The broker reaches no other broker's port.
@@ -28,7 +28,7 @@ pub enum Lasting {
 }
 
 impl Lasting {
-    pub fn draw(racks: &Racks, rng: &mut Rng) -> Lasting {
+    pub(super) fn draw(racks: &Racks, rng: &mut Rng) -> Lasting {
         let broker_count = racks.of_brokers.len();
         let broker = Node(1 + rng.index(broker_count));
         let other = Node((broker.0 + 1 + rng.index(broker_count)) % (broker_count + 1));
@@ -42,7 +42,7 @@ impl Lasting {
         }
     }
 
-    pub fn is_of_network(&self) -> bool {
+    pub(super) fn is_of_network(&self) -> bool {
         matches!(self, Lasting::Inbound(_) | Lasting::Outbound(_) | Lasting::Port { .. })
     }
 }

@@ -13,7 +13,7 @@ use crate::world::{Phase, World};
 /// The phase passes once nothing has been wrong for longer than any timer, and fails if something is wrong after the bound.
 /// An idle phase is followed by one with writes.
 #[derive(Default)]
-pub struct Judge {
+pub(super) struct Judge {
     began_at: u64,
     wrong_at: u64,
     /// One fault has hit a well cluster, so bad placement is no excuse.
@@ -24,7 +24,7 @@ pub struct Judge {
 }
 
 impl Judge {
-    pub fn new(now: u64, must_serve_all: bool) -> Judge {
+    pub(super) fn new(now: u64, must_serve_all: bool) -> Judge {
         Judge { began_at: now, wrong_at: now, must_serve_all, ..Judge::default() }
     }
 }

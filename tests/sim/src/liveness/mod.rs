@@ -3,7 +3,7 @@
 //! It runs in a [`World`] of its own, between the faults and the healing. The brokers stand in three racks, and the registry places
 //! the replicas.
 
-pub mod detectors;
+pub(crate) mod detectors;
 mod faults;
 mod judge;
 mod racks;

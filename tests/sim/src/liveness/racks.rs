@@ -5,14 +5,14 @@ use thalweg_coordinator::planner::coordinators::{Situation, Voter};
 use crate::rng::Rng;
 
 #[derive(Debug)]
-pub struct Racks {
+pub(super) struct Racks {
     pub of_brokers: Vec<usize>,
     pub of_voters: Vec<usize>,
 }
 
 impl Racks {
     /// No rack is empty. The planner starts from one founder, or from three voters that were chosen without regard to racks.
-    pub fn draw(broker_count: usize, rng: &mut Rng) -> Racks {
+    pub(super) fn draw(broker_count: usize, rng: &mut Rng) -> Racks {
         let mut of_brokers = Vec::from_iter(0..RACK_COUNT);
         while of_brokers.len() < broker_count {
             of_brokers.insert(rng.index(of_brokers.len() + 1), rng.index(RACK_COUNT));
@@ -37,7 +37,7 @@ impl Racks {
         panic!("the planner keeps changing the voters in racks {of_brokers:?}");
     }
 
-    pub fn has_quorum_without(&self, is_lost: impl Fn(usize) -> bool) -> bool {
+    pub(super) fn has_quorum_without(&self, is_lost: impl Fn(usize) -> bool) -> bool {
         self.of_voters.iter().filter(|rack| !is_lost(**rack)).count() > self.of_voters.len() / 2
     }
 }

@@ -3,8 +3,8 @@
 //! It runs in a [`World`] of its own, so the histories of the kept seeds stay as they are.
 
 mod checker;
-pub mod faults;
-pub mod grants;
+pub(crate) mod faults;
+pub(crate) mod grants;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::world::World;
 ///
 /// # Errors
 /// The first invariant that was violated.
-pub fn run(seed: u64, reached: &mut Reached, trace: Option<&mut Vec<String>>) -> Result<(), Violation> {
+pub(crate) fn run(seed: u64, reached: &mut Reached, trace: Option<&mut Vec<String>>) -> Result<(), Violation> {
     let mut rng = Rng::new(seed).fork().fork();
     let plan = draw_plan(&mut rng);
     let outage = Outage {

@@ -25,7 +25,7 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    pub fn new() -> anyhow::Result<Replica> {
+    pub(crate) fn new() -> anyhow::Result<Replica> {
         Ok(Replica { is_original: true, ..Replica::open(SimDisk::new())? })
     }
 
@@ -48,7 +48,7 @@ impl Replica {
         Ok(Replica { log, dir, disk, is_original: false, log_time_ms: None })
     }
 
-    pub fn restart(self, is_clean: bool) -> anyhow::Result<Replica> {
+    pub(crate) fn restart(self, is_clean: bool) -> anyhow::Result<Replica> {
         let Replica { log, dir, disk, .. } = self;
         if is_clean {
             log.close()?;
@@ -61,7 +61,7 @@ impl Replica {
     }
 
     /// What a move or a repair makes of this replica.
-    pub fn copy(&self, now: Timestamp) -> anyhow::Result<Replica> {
+    pub(crate) fn copy(&self, now: Timestamp) -> anyhow::Result<Replica> {
         let (mut copy, view) = (Replica::open(SimDisk::new())?, self.log.view());
         let mut from = view.log_start_offset();
         copy.log.truncate_fully_and_start_at(from)?;
@@ -77,7 +77,7 @@ impl Replica {
         Ok(copy)
     }
 
-    pub fn append(&mut self, batch: &[u8], now: Timestamp) -> anyhow::Result<()> {
+    pub(crate) fn append(&mut self, batch: &[u8], now: Timestamp) -> anyhow::Result<()> {
         self.log.append(batch, now, LeaderEpoch::NONE, AppendOrigin::Replica)?;
         self.log.advance_high_watermark(self.log.log_end_offset());
         if mutant!("producer-log-time") {
@@ -90,19 +90,19 @@ impl Replica {
         Ok(())
     }
 
-    pub fn expire(&mut self, now: MonoTime) {
+    pub(crate) fn expire(&mut self, now: MonoTime) {
         if !mutant!("producer-log-time") {
             self.log.expire_producers(now);
         }
     }
 
-    pub fn trim(&mut self, to: Offset) -> anyhow::Result<()> {
+    pub(crate) fn trim(&mut self, to: Offset) -> anyhow::Result<()> {
         self.log.advance_log_start(to)?;
         self.log.sync()?;
         Ok(self.dir.write_checkpoints()?)
     }
 
-    pub fn compact(&mut self, now: Timestamp) -> anyhow::Result<()> {
+    pub(crate) fn compact(&mut self, now: Timestamp) -> anyhow::Result<()> {
         let config =
             CleanerConfig { min_dirty_ratio: 0.0, min_lag_ms: 0, max_lag_ms: i64::MAX, delete_retention_ms: 5 };
         let end = self.log.log_end_offset();

@@ -4,7 +4,7 @@ use thalweg_model::{Offset, Timestamp};
 use thalweg_storage::cleaner::rules::{BatchFacts, BatchKind, CleaningRules, RecordFacts};
 
 /// In a cluster, the broker also discards a cleaned segment that lacks such a tombstone.
-pub fn expired_tombstone_stays_while_a_replica_may_need_it() {
+pub(crate) fn expired_tombstone_stays_while_a_replica_may_need_it() {
     let batch = BatchFacts {
         offsets: Offset(5)..Offset(6),
         kind: BatchKind::Data,

@@ -11,7 +11,7 @@ use crate::rng::Rng;
 use crate::world::World;
 
 /// A follower exposes a record that it has not synced, and then holds the only copy. A power cut must not take it.
-pub fn unclean_leader_syncs_before_it_serves() {
+pub(crate) fn unclean_leader_syncs_before_it_serves() {
     let mut world = settled_world();
     let mut partition = world.partition(0).expect("the topic exists").clone();
     let broker = usize::from(partition.leader == Some(world.brokers[0].id));

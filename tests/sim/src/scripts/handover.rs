@@ -10,7 +10,7 @@ use thalweg_model::{BrokerEpoch, ErrorCode, MonoTime, NodeId, Offset, PartitionE
 
 use super::replica::{broker, position, registration, replica};
 
-pub fn move_holds_for_a_growing_time_and_waits_for_every_follower() {
+pub(crate) fn move_holds_for_a_growing_time_and_waits_for_every_follower() {
     let mut leader = Leader::moving();
     leader.fetched(2, 10);
 
@@ -22,7 +22,7 @@ pub fn move_holds_for_a_growing_time_and_waits_for_every_follower() {
     assert_eq!(leader.step(1_300).0, [2, 3]);
 }
 
-pub fn unknown_outcome_requires_commits_until_the_epoch_changes() {
+pub(crate) fn unknown_outcome_requires_commits_until_the_epoch_changes() {
     let mut leader = Leader::moving();
     leader.fetched(2, 10);
     leader.fetched(3, 10);
@@ -34,7 +34,7 @@ pub fn unknown_outcome_requires_commits_until_the_epoch_changes() {
     assert_eq!(leader.step(60_001), (vec![], Open));
 }
 
-pub fn late_stop_names_the_follower_with_the_most_records() {
+pub(crate) fn late_stop_names_the_follower_with_the_most_records() {
     let mut leader = Leader::new(&[1]);
     leader.fetched(2, 6);
     leader.fetched(3, 9);
@@ -44,7 +44,7 @@ pub fn late_stop_names_the_follower_with_the_most_records() {
     assert_eq!(leader.step(15_100), (vec![3], Held));
 }
 
-pub fn late_stop_first_removes_a_stalled_follower_from_the_isr() {
+pub(crate) fn late_stop_first_removes_a_stalled_follower_from_the_isr() {
     let mut leader = Leader::new(&[1]);
     leader.fetched(2, 10);
     leader.step(0);
@@ -54,7 +54,7 @@ pub fn late_stop_first_removes_a_stalled_follower_from_the_isr() {
     assert_eq!(leader.step(15_010), (vec![2], Held));
 }
 
-pub fn stop_without_a_successor_refuses_new_batches() {
+pub(crate) fn stop_without_a_successor_refuses_new_batches() {
     assert_eq!(Leader::new(&[1, 2, 3]).step(0), (vec![], Closed));
 
     let mut alone = Leader::new(&[1]);
@@ -64,14 +64,14 @@ pub fn stop_without_a_successor_refuses_new_batches() {
 }
 
 /// Their lag time of 10 s ends during the drain.
-pub fn stop_keeps_lagging_followers_in_the_isr() {
+pub(crate) fn stop_keeps_lagging_followers_in_the_isr() {
     let mut leader = Leader::new(&[1]);
     leader.step(5_000);
 
     assert_eq!(leader.replica.proposal(MonoTime::ZERO.plus_ms(12_000), BROKER_EPOCH, &leader.brokers), None);
 }
 
-pub fn leader_stores_nothing_that_a_followers_stop_would_fail() {
+pub(crate) fn leader_stores_nothing_that_a_followers_stop_would_fail() {
     for (stopping, error) in [(&[2][..], None), (&[2, 3], Some(ErrorCode::NotEnoughReplicas))] {
         let mut leader = Leader::new(stopping);
         leader.step(0);

@@ -10,7 +10,7 @@ use thalweg_wire::compression::Compression;
 use thalweg_wire::records::RecordBatchBuilder;
 use thalweg_world::disk::{SimDisk, Survival};
 
-pub fn flushed_record_survives_a_power_cut() {
+pub(crate) fn flushed_record_survives_a_power_cut() {
     run(|log| {
         append(log, b"acknowledged")?;
         let ticket = journal_ticket(log);
@@ -19,7 +19,7 @@ pub fn flushed_record_survives_a_power_cut() {
 }
 
 /// The commit covers the truncated record, and not the one that has taken its offset.
-pub fn commit_from_before_a_truncation_flushes_nothing() {
+pub(crate) fn commit_from_before_a_truncation_flushes_nothing() {
     run(|log| {
         let offset = log.log_end_offset();
         append(log, b"old")?;
@@ -32,7 +32,7 @@ pub fn commit_from_before_a_truncation_flushes_nothing() {
 }
 
 /// The journal still has an entry for the position of the truncated record.
-pub fn replay_does_not_restore_a_truncated_record() {
+pub(crate) fn replay_does_not_restore_a_truncated_record() {
     run(|log| {
         let offset = log.log_end_offset();
         append(log, b"old")?;

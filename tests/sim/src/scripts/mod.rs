@@ -2,10 +2,10 @@
 //!
 //! Each script drives a production machine, and panics if its rule does not hold. [`crate::zoo`] pairs it with a mutant.
 
-pub mod cleaner;
-pub mod cluster;
-pub mod handover;
-pub mod journal;
-pub mod producers;
-pub mod registry;
-pub mod replica;
+pub(crate) mod cleaner;
+pub(crate) mod cluster;
+pub(crate) mod handover;
+pub(crate) mod journal;
+pub(crate) mod producers;
+pub(crate) mod registry;
+pub(crate) mod replica;

@@ -9,7 +9,7 @@ use thalweg_wire::records::RecordBatchBuilder;
 use crate::producers::replica::Replica;
 
 /// The batch without records may stand for the producer's later batches, so its next sequence is unknown.
-pub fn placeholder_makes_sequences_uncertain() {
+pub(crate) fn placeholder_makes_sequences_uncertain() {
     let (producer, epoch, now) = (ProducerId(7), LeaderEpoch(0), Timestamp(1));
     let mut builder = RecordBatchBuilder::new(Compression::None).producer(producer, ProducerEpoch(0), 0);
     builder.append(now, Some(b"k"), Some(b"v"), &[]);
@@ -24,7 +24,7 @@ pub fn placeholder_makes_sequences_uncertain() {
 }
 
 /// An open transaction needs no verification, so the coordinator would never see the old producer.
-pub fn old_epoch_cannot_write_into_an_open_transaction() {
+pub(crate) fn old_epoch_cannot_write_into_an_open_transaction() {
     let gate = TxnGate { epoch: ProducerEpoch(3), last_marker_number: 7, is_open: true, last_offset: Offset(20) };
 
     assert_eq!(gate.batch(ProducerEpoch(3), None), BatchVerdict::Append);

@@ -7,7 +7,7 @@ use thalweg_model::{ErrorCode, NodeId, Timestamp, TopicId};
 use thalweg_proto::v1;
 use thalweg_proto::v1::command::Kind;
 
-pub fn proposal_of_an_earlier_leader_epoch_is_refused() {
+pub(crate) fn proposal_of_an_earlier_leader_epoch_is_refused() {
     let mut cluster = Cluster::new();
     cluster.fence(1);
     let current = cluster.proposal(&[2]);
@@ -20,7 +20,7 @@ pub fn proposal_of_an_earlier_leader_epoch_is_refused() {
 }
 
 /// The leader counted records that the replaced disk had.
-pub fn broker_that_registered_again_does_not_join() {
+pub(crate) fn broker_that_registered_again_does_not_join() {
     let mut cluster = Cluster::new();
     cluster.fence(3);
     let counted = cluster.proposal(&[1, 2, 3]).isr;
@@ -35,7 +35,7 @@ pub fn broker_that_registered_again_does_not_join() {
 }
 
 /// `Partition::change` refuses the broker too, but leaves the partition epoch, so a late copy of the proposal would succeed.
-pub fn fenced_broker_does_not_join() {
+pub(crate) fn fenced_broker_does_not_join() {
     let mut cluster = Cluster::new();
     cluster.fence(3);
     cluster.fence(2);
@@ -50,7 +50,7 @@ pub fn fenced_broker_does_not_join() {
     assert_eq!(cluster.isr(), [1, 2]);
 }
 
-pub fn late_registration_of_a_replaced_disk_is_refused() {
+pub(crate) fn late_registration_of_a_replaced_disk_is_refused() {
     let mut cluster = Cluster::new();
     cluster.fence(3);
     let late = cluster.registration(3, [3; 16]);
@@ -63,7 +63,7 @@ pub fn late_registration_of_a_replaced_disk_is_refused() {
 }
 
 /// Only brokers 1 and 4 are in sync, and the cancellation would delete the copy on broker 4.
-pub fn move_is_not_cancelled_below_min_isr() {
+pub(crate) fn move_is_not_cancelled_below_min_isr() {
     let reassign = |replicas: &[i32]| {
         let wanted = v1::Reassignment {
             topic: TOPIC.to_owned(),
@@ -85,7 +85,7 @@ pub fn move_is_not_cancelled_below_min_isr() {
     assert_eq!(cluster.isr(), [1, 2]);
 }
 
-pub fn stopping_leader_is_replaced_only_by_its_current_proposal() {
+pub(crate) fn stopping_leader_is_replaced_only_by_its_current_proposal() {
     let mut cluster = Cluster::new();
     let is_needed = |cluster: &Cluster| {
         let context = Context { index: 0, time: Timestamp(0), seed: Seed::new(1, 1), default_min_isr: 1 };
@@ -104,7 +104,7 @@ pub fn stopping_leader_is_replaced_only_by_its_current_proposal() {
 }
 
 /// In a whole cluster, the periodic preferred election would end the move too, but only minutes later.
-pub fn move_that_removes_the_leader_names_a_successor() {
+pub(crate) fn move_that_removes_the_leader_names_a_successor() {
     let mut cluster = Cluster::new();
     let wanted = v1::Reassignment { topic: TOPIC.to_owned(), partition: 0, replicas: vec![3, 2], cancel: false };
 
@@ -116,7 +116,7 @@ pub fn move_that_removes_the_leader_names_a_successor() {
     assert_eq!(cluster.partition().successor, Some(NodeId(3)));
 }
 
-pub fn generation_is_neither_repeated_nor_skipped() {
+pub(crate) fn generation_is_neither_repeated_nor_skipped() {
     let mut cluster = Cluster::new();
 
     for (generation_id, is_stored) in [(1, true), (1, false), (3, false), (2, true)] {
@@ -125,7 +125,7 @@ pub fn generation_is_neither_repeated_nor_skipped() {
     }
 }
 
-pub fn commit_of_an_earlier_generation_is_refused() {
+pub(crate) fn commit_of_an_earlier_generation_is_refused() {
     let check = |generation_id| {
         let commit = v1::GroupCommit { member_id: MEMBER.to_owned(), generation_id, ..Default::default() };
         offsets::check_member(Some(&group(2)), &commit).map_err(|error| error.code)

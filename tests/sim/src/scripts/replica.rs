@@ -14,7 +14,7 @@ use thalweg_model::{
 };
 
 /// A new leader's high watermark lags, so records between it and the epoch's start may be committed.
-pub fn follower_joins_only_from_the_epoch_start() {
+pub(crate) fn follower_joins_only_from_the_epoch_start() {
     let mut leader = replica(LEADER, 0..10, Offset(4));
 
     assert_eq!(fetch(&mut leader, BROKER_EPOCH, position(9)), Ok(FetchVerdict::Accepted));
@@ -25,7 +25,7 @@ pub fn follower_joins_only_from_the_epoch_start() {
 }
 
 /// The follower may have restarted with an empty disk, and the coordinator can tell only by the broker epoch.
-pub fn retried_proposal_keeps_its_broker_epochs() {
+pub(crate) fn retried_proposal_keeps_its_broker_epochs() {
     let mut leader = replica(LEADER, 0..10, Offset(10));
     assert_eq!(fetch(&mut leader, BROKER_EPOCH, position(10)), Ok(FetchVerdict::Accepted));
     let first = proposal(&mut leader, BROKER_EPOCH).expect("the follower has caught up");
@@ -35,7 +35,7 @@ pub fn retried_proposal_keeps_its_broker_epochs() {
     assert_eq!(proposal(&mut leader, NEXT_BROKER_EPOCH), Some(first));
 }
 
-pub fn fetch_of_an_earlier_leader_epoch_is_refused() {
+pub(crate) fn fetch_of_an_earlier_leader_epoch_is_refused() {
     let mut leader = replica(LEADER, 0..10, Offset(10));
     let late = FetchPosition { leader_epoch: RECORD_EPOCH, ..position(10) };
 
@@ -44,7 +44,7 @@ pub fn fetch_of_an_earlier_leader_epoch_is_refused() {
 }
 
 /// The follower lost its tail in a restart, and a fetch from before arrives late.
-pub fn fetch_of_an_earlier_broker_epoch_is_refused() {
+pub(crate) fn fetch_of_an_earlier_broker_epoch_is_refused() {
     let mut leader = replica(LEADER, 0..10, Offset(10));
 
     assert_eq!(fetch(&mut leader, NEXT_BROKER_EPOCH, position(3)), Ok(FetchVerdict::Accepted));
@@ -52,7 +52,7 @@ pub fn fetch_of_an_earlier_broker_epoch_is_refused() {
 }
 
 /// After an unclean election, the leader may have other records below the follower's start.
-pub fn empty_log_keeps_its_place_only_if_electable() {
+pub(crate) fn empty_log_keeps_its_place_only_if_electable() {
     let mut leader = replica(LEADER, 0..10, Offset(10));
     let empty = FetchPosition { last_fetched_epoch: LeaderEpoch::NONE, log_start_offset: Offset(6), ..position(6) };
 
@@ -63,7 +63,7 @@ pub fn empty_log_keeps_its_place_only_if_electable() {
     assert_eq!(fetch(&mut leader, BROKER_EPOCH, empty), Ok(FetchVerdict::Accepted));
 }
 
-pub fn late_registration_changes_nothing() {
+pub(crate) fn late_registration_changes_nothing() {
     let mut leader = replica(LEADER, 0..10, Offset(10));
     leader.registered(MonoTime::ZERO, &registration(PartitionEpoch(3), &[LEADER, FOLLOWER]));
     let before = leader.clone();
@@ -74,7 +74,7 @@ pub fn late_registration_changes_nothing() {
 }
 
 /// Offsets 4 and 5 may be a deposed leader's, and the leader has nothing left to compare them with.
-pub fn uncommitted_log_below_the_leaders_start_is_dropped() {
+pub(crate) fn uncommitted_log_below_the_leaders_start_is_dropped() {
     let (high_watermark, log_start_offset) = (Offset(10), Offset(6));
     let records = FetchAnswer::Records { high_watermark, log_start_offset };
 
@@ -85,7 +85,7 @@ pub fn uncommitted_log_below_the_leaders_start_is_dropped() {
 }
 
 /// A follower that restarted at the leader's lower start could be elected, and give out committed offsets again.
-pub fn log_truncated_to_its_start_stays_there() {
+pub(crate) fn log_truncated_to_its_start_stays_there() {
     let end = EpochEnd { epoch: RECORD_EPOCH, end_offset: Offset(6) };
     let diverging = FetchAnswer::Diverging { end, log_start_offset: Offset(2) };
 

@@ -33,13 +33,18 @@ pub(super) struct Lock {
 }
 
 impl Lock {
-    pub fn end(&mut self, now_ms: u64) {
+    pub(super) fn end(&mut self, now_ms: u64) {
         self.deadline_ms = self.deadline_ms.min(now_ms);
     }
 }
 
 impl History {
-    pub fn acquired(&mut self, now_ms: u64, delivery_count: u32, previous: Option<Lock>) -> Result<(), Violation> {
+    pub(super) fn acquired(
+        &mut self,
+        now_ms: u64,
+        delivery_count: u32,
+        previous: Option<Lock>,
+    ) -> Result<(), Violation> {
         self.acquisition_count += 1;
         self.ensure(previous.is_none_or(|lock| lock.deadline_ms <= now_ms), EXCLUSIVE, "two members hold a record")?;
         self.ensure(
@@ -52,7 +57,7 @@ impl History {
         self.ensure(delivery_count <= count_max, EXCLUSIVE, "the delivery count is too high")
     }
 
-    pub fn delivered(&self, acquired_at_ms: u64) -> Result<(), Violation> {
+    pub(super) fn delivered(&self, acquired_at_ms: u64) -> Result<(), Violation> {
         let is_early = self.delays_ms.iter().any(|delay| delay.contains(&acquired_at_ms));
         self.ensure(!is_early, DELAYED, "a retry is early after a confirmed release")?;
         self.ensure(
@@ -62,19 +67,19 @@ impl History {
         )
     }
 
-    pub fn sent(&mut self, ack: Acknowledgement) {
+    pub(super) fn sent(&mut self, ack: Acknowledgement) {
         self.was_accepted |= ack == Acknowledgement::Accept;
         self.was_rejected |= ack == Acknowledgement::Reject;
     }
 
-    pub fn dead_lettered(&mut self, now_ms: u64, letter: &DeadLetter) -> Result<(), Violation> {
+    pub(super) fn dead_lettered(&mut self, now_ms: u64, letter: &DeadLetter) -> Result<(), Violation> {
         self.has_dead_letter = true;
         self.finished_at_ms.get_or_insert(now_ms);
         let is_due = if letter.is_rejected { self.was_rejected } else { self.is_exhausted() };
         self.ensure(is_due, COMPLETE, "a dead letter has no cause")
     }
 
-    pub fn check_end(&self, has_dead_letter_topic: bool) -> Result<(), Violation> {
+    pub(super) fn check_end(&self, has_dead_letter_topic: bool) -> Result<(), Violation> {
         let is_dead =
             if has_dead_letter_topic { self.has_dead_letter } else { self.was_rejected || self.is_exhausted() };
         self.ensure(!self.is_record || self.is_deleted || self.was_accepted || is_dead, COMPLETE, "a record is lost")

@@ -43,32 +43,32 @@ enum Response {
 }
 
 impl Broker {
-    pub fn learn(&mut self, leader_epoch: i32, leads: bool) {
+    pub(super) fn learn(&mut self, leader_epoch: i32, leads: bool) {
         if leader_epoch > self.leader_epoch {
             (self.leader_epoch, self.leads) = (leader_epoch, leads);
             self.unload();
         }
     }
 
-    pub fn unload(&mut self) {
+    pub(super) fn unload(&mut self) {
         (self.queue, self.retry_at_ms) = (None, 0);
         self.call += 1;
     }
 
-    pub fn disconnect(&mut self, now: MonoTime, worker: usize) {
+    pub(super) fn disconnect(&mut self, now: MonoTime, worker: usize) {
         if let Some(queue) = &mut self.queue {
             queue.machine.release_member(now, &name(worker));
             queue.locks.values_mut().filter(|lock| lock.worker == worker).for_each(|lock| lock.end(now.0 / 1_000_000));
         }
     }
 
-    pub fn written(&mut self, claim: u64, version: u64, taken_at: MonoTime, is_stored: bool) {
+    pub(super) fn written(&mut self, claim: u64, version: u64, taken_at: MonoTime, is_stored: bool) {
         let Some(queue) = self.queue.as_mut().filter(|queue| queue.claim == claim) else { return };
         self.retry_at_ms = 0;
         if is_stored { queue.machine.written(Version(version), taken_at) } else { self.unload() }
     }
 
-    pub fn finish(&mut self, claim: u64, letters: &[DeadLetter]) {
+    pub(super) fn finish(&mut self, claim: u64, letters: &[DeadLetter]) {
         if let Some(queue) = self.queue.as_mut().filter(|queue| queue.claim == claim) {
             queue.machine.finish_dead_letters(letters, true);
         }

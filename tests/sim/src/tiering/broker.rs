@@ -68,12 +68,12 @@ pub(super) struct Clearance {
 }
 
 impl Broker {
-    pub fn new(id: usize, image: &Rc<Image>) -> Broker {
+    pub(super) fn new(id: usize, image: &Rc<Image>) -> Broker {
         Broker::open(id, image, Log::default(), Offset::ZERO)
     }
 
     /// Starts a process on `log`.
-    pub fn open(id: usize, image: &Rc<Image>, log: Log, high_watermark: Offset) -> Broker {
+    pub(super) fn open(id: usize, image: &Rc<Image>, log: Log, high_watermark: Offset) -> Broker {
         let mut broker = Broker {
             replica: Replica::new(node(id), SETTINGS, log.ends(), high_watermark),
             log,
@@ -100,7 +100,7 @@ impl Broker {
         broker
     }
 
-    pub fn learn(&mut self, image: &Rc<Image>) {
+    pub(super) fn learn(&mut self, image: &Rc<Image>) {
         let term = |image: &Image| (image.partition.leader_epoch, image.owner);
         if term(image) != term(&self.image) {
             self.leadership = None;
@@ -117,25 +117,25 @@ impl Broker {
         self.check_opening();
     }
 
-    pub fn is_replica(&self) -> bool {
+    pub(super) fn is_replica(&self) -> bool {
         self.image.partition.replicas.contains(&self.replica.node())
     }
 
-    pub fn delete_log(&mut self) {
+    pub(super) fn delete_log(&mut self) {
         self.log = Log::default();
         self.replica = Replica::new(self.replica.node(), SETTINGS, self.log.ends(), Offset::ZERO);
     }
 
-    pub fn entrusted(&self, end: Offset) -> Option<(BucketHead, Range<Offset>)> {
+    pub(super) fn entrusted(&self, end: Offset) -> Option<(BucketHead, Range<Offset>)> {
         let offsets = self.view().entrusted(self.facts(), end)?;
         Some((self.image.head.clone()?, offsets))
     }
 
-    pub fn view(&self) -> TierView<'_> {
+    pub(super) fn view(&self) -> TierView<'_> {
         TierView { config: self.image.tier, head: self.image.head.as_ref(), is_read_only: false }
     }
 
-    pub fn facts(&self) -> LogFacts {
+    pub(super) fn facts(&self) -> LogFacts {
         LogFacts {
             log_start_offset: self.log.start,
             log_end_offset: self.log.end(),
@@ -146,29 +146,29 @@ impl Broker {
     }
 
     /// The head, if clients read the records below the local start from its objects.
-    pub fn history(&self) -> Option<&BucketHead> {
+    pub(super) fn history(&self) -> Option<&BucketHead> {
         self.image.head.as_ref().filter(|head| self.image.tier.is_enabled || head.log_start_offset < head.end_offset)
     }
 
     /// The first offset that clients may read.
-    pub fn log_start_offset(&self) -> Offset {
+    pub(super) fn log_start_offset(&self) -> Offset {
         self.history().map_or(self.log.start, |head| Offset(head.log_start_offset))
     }
 
     /// The true time lies between the bounds, as the scenario `clocks` establishes.
-    pub fn time_bounds(&self, now: Timestamp) -> TimeBounds {
+    pub(super) fn time_bounds(&self, now: Timestamp) -> TimeBounds {
         let wall = Timestamp(now.0 + self.clock_error_ms);
         let mut bounds = TimeBounds::exact(now);
         (bounds.earliest, bounds.latest) = (wall.min(now), wall.max(now));
         bounds
     }
 
-    pub fn append(&mut self, record: Record) {
+    pub(super) fn append(&mut self, record: Record) {
         self.log.records.push(record);
         self.replica.appended(NOW, self.log.end());
     }
 
-    pub fn apply_retention(&mut self, topic: &TopicConfig, now: Timestamp) {
+    pub(super) fn apply_retention(&mut self, topic: &TopicConfig, now: Timestamp) {
         self.trim_to_head(self.serving.is_some());
         if self.serving.is_some() && self.view().has_plain_retention(false) {
             let (end, now) = (self.replica.high_watermark(), self.time_bounds(now).earliest);
@@ -177,7 +177,7 @@ impl Broker {
     }
 
     /// The segments below `end` that have passed the local retention.
-    pub fn evictable(
+    pub(super) fn evictable(
         &self,
         end: Offset,
         topic: &TopicConfig,
@@ -190,30 +190,30 @@ impl Broker {
         (end > self.log.start).then_some(self.log.start..end)
     }
 
-    pub fn raise_start(&mut self, start: Offset) {
+    pub(super) fn raise_start(&mut self, start: Offset) {
         self.log.raise_start(start);
         self.replica.log_started(self.log.start);
     }
 
-    pub fn restart_log(&mut self, start: Offset, has_footer: bool) {
+    pub(super) fn restart_log(&mut self, start: Offset, has_footer: bool) {
         self.log = Log { start, records: Vec::new(), lacks_producer_state: !has_footer && start > Offset::ZERO };
         self.replica.truncated(self.log.ends());
     }
 
     /// Lets a leader serve.
-    pub fn release(&mut self) {
+    pub(super) fn release(&mut self) {
         if self.hold.take().is_some() {
             self.replica.resumed(NOW);
         }
         self.serving = self.replica.leader().map(|leader| leader.epoch());
     }
 
-    pub fn follower_restart(&self) -> FollowerRestart {
+    pub(super) fn follower_restart(&self) -> FollowerRestart {
         self.replica.follower().map_or(FollowerRestart::No, |_| self.view().follower_restart(self.facts()))
     }
 
     /// One fetch and its response. Returns whether the leader may add this follower to the ISR, and the clearance that it used.
-    pub fn fetch(&mut self, leader: &mut Broker, count_max: usize) -> (bool, Option<Evidence>) {
+    pub(super) fn fetch(&mut self, leader: &mut Broker, count_max: usize) -> (bool, Option<Evidence>) {
         let Some((id, position)) = self.replica.next_fetch(self.log.start, self.log.last_epoch()) else {
             return (false, None);
         };

@@ -49,16 +49,16 @@ pub(super) struct History {
 type Listed = (Offset, Rc<Stored>);
 
 impl History {
-    pub fn commit(&mut self, log: &Log, high_watermark: Offset) {
+    pub(super) fn commit(&mut self, log: &Log, high_watermark: Offset) {
         self.longest_end = self.longest_end.max(log.end());
         self.records.extend((self.end().0..high_watermark.0).map(|offset| log.get(Offset(offset))));
     }
 
-    pub fn give_up(&mut self, end: Offset) {
+    pub(super) fn give_up(&mut self, end: Offset) {
         self.kept_from = self.kept_from.max(end);
     }
 
-    pub fn expire(&mut self, topic: &TopicConfig, now: Timestamp) {
+    pub(super) fn expire(&mut self, topic: &TopicConfig, now: Timestamp) {
         while let Some(record) = self.records.get(self.kept_from.0 as usize) {
             let is_old = record.is_none_or(|record| (0..now.0 - record.time.0).contains(&topic.retention_ms));
             let later_bytes = bytes_between(self.kept_from.plus(1), self.longest_end.max(self.end())) as i64;
@@ -71,7 +71,7 @@ impl History {
 
     /// After an unclean election, only the uploaded records and those in the new leader's `log` must stay. While the head is
     /// unknown, the footer of a later leader than any in that log may replace it (S10).
-    pub fn accept_loss(&mut self, log: &Log, highest_uploader: LeaderEpoch) {
+    pub(super) fn accept_loss(&mut self, log: &Log, highest_uploader: LeaderEpoch) {
         let may_be_replaced = self.awaits_head && log.last_epoch() < Some(highest_uploader);
         let differs = |offset: &Offset| log.get(*offset).is_none_or(|record| self.get(*offset) != Some(record));
         let shared_end = (log.start.0..).map(Offset).find(differs).expect("a log has an end");
@@ -87,12 +87,12 @@ impl History {
     }
 
     /// The registry was replaced, and only the objects remain of the head.
-    pub fn forget_head(&mut self, store: &Store) {
+    pub(super) fn forget_head(&mut self, store: &Store) {
         (self.uploaded_end, self.awaits_head) = (self.stored_end, true);
         self.watch_footer(store);
     }
 
-    pub fn watch_footer(&mut self, store: &Store) {
+    pub(super) fn watch_footer(&mut self, store: &Store) {
         let is_incomplete = |id: ObjectId| (0..=id.part).any(|part| !store.has(ObjectId { part, ..id }));
         self.is_head_lost |= self.awaits_head && self.newest.is_some_and(is_incomplete);
     }
@@ -119,7 +119,7 @@ impl History {
     }
 
     /// The kept and uploaded records that the bucket lacks.
-    pub fn lacking_in(&self, store: &Store) -> Vec<Offset> {
+    pub(super) fn lacking_in(&self, store: &Store) -> Vec<Offset> {
         let (mut lacking, mut covered) = (Vec::new(), self.kept_from);
         for (base, object) in self.objects.iter().filter(|(_, object)| store.has(object.id)) {
             lacking.extend(self.kept(covered, *base));
@@ -136,7 +136,7 @@ impl History {
                 || !self.objects.iter().any(|(base, object)| (*base..object.offsets.end).contains(&offset)))
     }
 
-    pub fn get(&self, offset: Offset) -> Option<Record> {
+    pub(super) fn get(&self, offset: Offset) -> Option<Record> {
         *self.records.get(offset.0 as usize)?
     }
 

@@ -50,7 +50,7 @@ pub(super) struct Image {
 
 impl Registry {
     /// `tier` has the settings that never change.
-    pub fn new(tier: TierConfig) -> Registry {
+    pub(super) fn new(tier: TierConfig) -> Registry {
         let mut registry = Registry { state: State::default(), head: None, bucket: BucketRecord::default(), tier };
         let (key, value) = (BUCKET_URL_KEY.to_owned(), Some(URL.to_owned()));
         let kinds = [
@@ -64,12 +64,12 @@ impl Registry {
     }
 
     /// As a recovery or a restore writes them.
-    pub fn replace(&mut self, head: Option<BucketHead>, bucket: BucketRecord) {
+    pub(super) fn replace(&mut self, head: Option<BucketHead>, bucket: BucketRecord) {
         let head = head.map(|head| Kind::BucketHead(BucketHead { topic_id: id_bytes(TOPIC_ID), ..head }));
         head.into_iter().chain([Kind::Bucket(bucket)]).for_each(|record| self.store(record));
     }
 
-    pub fn configure(&mut self, values: &[(&str, bool)]) {
+    pub(super) fn configure(&mut self, values: &[(&str, bool)]) {
         let set = |(key, value): &(&str, bool)| v1::ConfigChange {
             key: (*key).to_owned(),
             op: v1::config_change::Op::Set.into(),
@@ -85,7 +85,7 @@ impl Registry {
         [tier.is_enabled, tier.deletes_on_disable, tier.is_copy_disabled] = [ENABLE, DELETE, PAUSE].map(is_true);
     }
 
-    pub fn claim(&mut self, owner: u64) {
+    pub(super) fn claim(&mut self, owner: u64) {
         let claim = v1::BucketClaim { owner, recovery_index: self.bucket.recovery_index, url: URL.to_owned() };
         assert_eq!(self.apply(&command::Kind::ClaimBucket(claim)), Outcome::Done);
     }
@@ -109,7 +109,7 @@ impl Registry {
 
 impl Cluster {
     /// With empty disks. Broker 0 leads in `epoch`.
-    pub fn new(registry: Registry, epoch: LeaderEpoch, history: History) -> Cluster {
+    pub(super) fn new(registry: Registry, epoch: LeaderEpoch, history: History) -> Cluster {
         let partition = PartitionImage {
             replicas: (0..3).map(node).collect(),
             isr: vec![node(0)],
@@ -130,11 +130,11 @@ impl Cluster {
         cluster
     }
 
-    pub fn image(&self) -> &Rc<Image> {
+    pub(super) fn image(&self) -> &Rc<Image> {
         self.images.last().expect("a cluster begins with an election")
     }
 
-    pub fn publish(&mut self) {
+    pub(super) fn publish(&mut self) {
         self.partition.partition_epoch.0 += 1;
         let Registry { head, bucket, tier, .. } = &self.registry;
         self.images.push(Rc::new(Image {
@@ -147,7 +147,7 @@ impl Cluster {
         }));
     }
 
-    pub fn elect(&mut self, id: usize) {
+    pub(super) fn elect(&mut self, id: usize) {
         self.partition.leader = Some(node(id));
         self.partition.leader_epoch.0 += 1;
         self.registry.store(Kind::Partition(v1::PartitionRecord {
@@ -160,7 +160,7 @@ impl Cluster {
     }
 
     /// Returns whether the head shows the change.
-    pub fn change_head(&mut self, sender: usize, epoch: LeaderEpoch, kind: head_change::Kind) -> bool {
+    pub(super) fn change_head(&mut self, sender: usize, epoch: LeaderEpoch, kind: head_change::Kind) -> bool {
         let change =
             v1::HeadChange { topic_id: id_bytes(TOPIC_ID), partition: 0, leader_epoch: epoch.0, kind: Some(kind) };
         let changes = v1::HeadChanges { broker_id: sender as i32, broker_epoch: 0, changes: vec![change] };
@@ -172,26 +172,26 @@ impl Cluster {
         results[0].code == 0
     }
 
-    pub fn leader_id(&self) -> usize {
+    pub(super) fn leader_id(&self) -> usize {
         self.partition.leader.expect("every election has a winner").0 as usize
     }
 
     /// The leader, once it serves in the registry's epoch.
-    pub fn serving_leader(&self) -> Option<&Broker> {
+    pub(super) fn serving_leader(&self) -> Option<&Broker> {
         Some(&self.brokers[self.leader_id()]).filter(|leader| leader.serving == Some(self.partition.leader_epoch))
     }
 
-    pub fn is_in_sync(&self, id: usize) -> bool {
+    pub(super) fn is_in_sync(&self, id: usize) -> bool {
         self.partition.isr.contains(&node(id))
     }
 
-    pub fn leave_isr(&mut self, id: usize) {
+    pub(super) fn leave_isr(&mut self, id: usize) {
         self.partition.isr.retain(|member| *member != node(id));
         self.publish();
     }
 
     /// The leader learns of it at once, which stands for its maximal ISR. A move ends with a new leader epoch.
-    pub fn join_isr(&mut self, id: usize) {
+    pub(super) fn join_isr(&mut self, id: usize) {
         let (leader, partition) = (self.leader_id(), &mut self.partition);
         partition.isr.push(node(id));
         partition.isr.sort();

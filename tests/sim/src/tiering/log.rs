@@ -24,16 +24,16 @@ pub(super) struct Log {
 }
 
 impl Log {
-    pub fn end(&self) -> Offset {
+    pub(super) fn end(&self) -> Offset {
         self.start.plus(self.records.len() as i64)
     }
 
-    pub fn offsets(&self) -> Range<Offset> {
+    pub(super) fn offsets(&self) -> Range<Offset> {
         self.start..self.end()
     }
 
     /// `None` if it lacks one of the records.
-    pub fn read(&self, offsets: Range<Offset>) -> Option<ObjectData> {
+    pub(super) fn read(&self, offsets: Range<Offset>) -> Option<ObjectData> {
         let mut batches = Vec::new();
         for offset in (offsets.start.0..offsets.end.0).map(Offset) {
             let record = self.get(offset)?;
@@ -44,38 +44,38 @@ impl Log {
         Some(data)
     }
 
-    pub fn ends(&self) -> LogEnds {
+    pub(super) fn ends(&self) -> LogEnds {
         LogEnds { log_start_offset: self.start, log_end_offset: self.end(), flushed_offset: self.end() }
     }
 
-    pub fn get(&self, offset: Offset) -> Option<Record> {
+    pub(super) fn get(&self, offset: Offset) -> Option<Record> {
         self.records.get(usize::try_from(offset.0 - self.start.0).ok()?).copied()
     }
 
-    pub fn epoch_for(&self, offset: Offset) -> Option<LeaderEpoch> {
+    pub(super) fn epoch_for(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.get(offset).map(|record| record.epoch)
     }
 
-    pub fn last_epoch(&self) -> Option<LeaderEpoch> {
+    pub(super) fn last_epoch(&self) -> Option<LeaderEpoch> {
         self.records.last().map(|record| record.epoch)
     }
 
-    pub fn end_of_epoch(&self, asked: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+    pub(super) fn end_of_epoch(&self, asked: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         let count = self.records.partition_point(|record| record.epoch <= asked);
         let epoch = self.records[..count].last().map_or(asked, |record| record.epoch);
         (!self.records.is_empty()).then_some((epoch, self.start.plus(count as i64)))
     }
 
-    pub fn raise_start(&mut self, start: Offset) {
+    pub(super) fn raise_start(&mut self, start: Offset) {
         self.records.drain(..(start.0 - self.start.0).max(0) as usize);
         self.start = self.start.max(start);
     }
 
-    pub fn truncate(&mut self, end: Offset) {
+    pub(super) fn truncate(&mut self, end: Offset) {
         self.records.truncate((end.0 - self.start.0).max(0) as usize);
     }
 
-    pub fn segments(&self) -> Vec<SegmentAge> {
+    pub(super) fn segments(&self) -> Vec<SegmentAge> {
         let first_count = ((SEGMENT_RECORDS - self.start.0 % SEGMENT_RECORDS) as usize).min(self.records.len());
         let (first, rest) = self.records.split_at(first_count);
         let mut next_offset = self.start;
@@ -89,7 +89,7 @@ impl Log {
     }
 
     /// The start after deleting the segments below `end` that have passed a limit. `-1`: no limit.
-    pub fn expired_end(&self, end: Offset, retention_ms: i64, retention_bytes: i64, now: Timestamp) -> Offset {
+    pub(super) fn expired_end(&self, end: Offset, retention_ms: i64, retention_bytes: i64, now: Timestamp) -> Offset {
         let has_passed = |segment: &SegmentAge| {
             let is_old = segment.newest.is_some_and(|newest| (0..now.0 - newest.0).contains(&retention_ms));
             let later_bytes = bytes_between(segment.next_offset, self.end()) as i64;

@@ -26,17 +26,17 @@ pub(super) enum Evidence {
 }
 
 impl Evidence {
-    pub fn unless_waived(self, broker: &Broker) -> Evidence {
+    pub(super) fn unless_waived(self, broker: &Broker) -> Evidence {
         if !broker.image.tier.is_enabled && broker.image.tier.deletes_on_disable { Evidence::Waived } else { self }
     }
 
-    pub fn or_stray(self, is_held: bool) -> Evidence {
+    pub(super) fn or_stray(self, is_held: bool) -> Evidence {
         if is_held { self } else { Evidence::Stray }
     }
 }
 
 impl Node {
-    pub fn delete(&self, cause: &str, evidence: Evidence, delete: impl FnOnce(&mut Broker)) {
+    pub(super) fn delete(&self, cause: &str, evidence: Evidence, delete: impl FnOnce(&mut Broker)) {
         self.world().check_copies("a broker");
         delete(&mut self.broker());
         let evidence = evidence.unless_waived(&self.broker());

@@ -16,30 +16,30 @@ use super::tasks::Node;
 
 /// Each returns `None` if a request has failed.
 impl Node {
-    pub async fn secure_whole_log(&self, head: &BucketHead) -> Option<bool> {
+    pub(super) async fn secure_whole_log(&self, head: &BucketHead) -> Option<bool> {
         let Range { start, end } = self.broker().log.offsets();
         let offsets = start.max(Offset(head.log_start_offset))..end.min(Offset(head.end_offset));
         if offsets.is_empty() { Some(true) } else { self.secure_all(head, offsets).await }
     }
 
-    pub async fn secure_all(&self, head: &BucketHead, offsets: Range<Offset>) -> Option<bool> {
+    pub(super) async fn secure_all(&self, head: &BucketHead, offsets: Range<Offset>) -> Option<bool> {
         self.confirm_owner().await.ok()?;
         Some(self.secure(head, offsets.clone()).await? >= offsets.end)
     }
 
     /// The end of those of `offsets` that the bucket holds afterwards.
-    pub async fn secure(&self, head: &BucketHead, offsets: Range<Offset>) -> Option<Offset> {
+    pub(super) async fn secure(&self, head: &BucketHead, offsets: Range<Offset>) -> Option<Offset> {
         if self.is_listed(head, offsets.clone()).await? {
             return Some(offsets.end);
         }
         Some(self.repair(head, offsets.clone()).await?.held_end(offsets))
     }
 
-    pub async fn is_listed(&self, head: &BucketHead, offsets: Range<Offset>) -> Option<bool> {
+    pub(super) async fn is_listed(&self, head: &BucketHead, offsets: Range<Offset>) -> Option<bool> {
         Some(survey::evidence(self, head, offsets).await.ok()?.is_some())
     }
 
-    pub async fn repair(&self, head: &BucketHead, offsets: Range<Offset>) -> Option<Survey> {
+    pub(super) async fn repair(&self, head: &BucketHead, offsets: Range<Offset>) -> Option<Survey> {
         let survey = self.survey(head).await?;
         let runs = self.runs_to_copy(&survey, offsets);
         if runs.is_empty() {
@@ -54,7 +54,7 @@ impl Node {
         self.survey(head).await
     }
 
-    pub async fn survey(&self, head: &BucketHead) -> Option<Survey> {
+    pub(super) async fn survey(&self, head: &BucketHead) -> Option<Survey> {
         let loss_epoch = self.broker().image.loss_epoch;
         Survey::take(self, head, loss_epoch).await.ok()
     }

@@ -44,7 +44,7 @@ pub(super) struct Stored {
 }
 
 impl Stored {
-    pub fn of(object: &Object) -> Stored {
+    pub(super) fn of(object: &Object) -> Stored {
         let (entry, bytes) = (object.entry, Bytes::from(object.buffers.concat()));
         let (data, trailing) = bytes.split_at(entry.data_bytes as usize);
         let footer = footer::decode("", &entry, &trailing[..entry.footer_bytes as usize]).expect("a sealed footer");
@@ -56,45 +56,45 @@ impl Stored {
         Stored { id: entry.id.expect("a sealed object has a name"), bytes, footer, offsets, log }
     }
 
-    pub fn size_bytes(&self) -> u64 {
+    pub(super) fn size_bytes(&self) -> u64 {
         self.bytes.len() as u64
     }
 
     /// The offsets that it covers without their records.
-    pub fn gap(&self) -> Range<Offset> {
+    pub(super) fn gap(&self) -> Range<Offset> {
         self.log.end()..self.offsets.end
     }
 }
 
 impl Store {
-    pub fn put(&mut self, object: &Rc<Stored>) {
+    pub(super) fn put(&mut self, object: &Rc<Stored>) {
         self.lost.remove(&name(object.id));
         self.objects.insert(name(object.id), Rc::clone(object));
     }
 
-    pub fn get(&self, entry: &ObjectEntry) -> Option<&Rc<Stored>> {
+    pub(super) fn get(&self, entry: &ObjectEntry) -> Option<&Rc<Stored>> {
         self.objects.get(&name(entry.id?))
     }
 
-    pub fn delete(&mut self, id: ObjectId) {
+    pub(super) fn delete(&mut self, id: ObjectId) {
         self.objects.remove(&name(id));
     }
 
-    pub fn note_sealed(&mut self, object: &Rc<Stored>) {
+    pub(super) fn note_sealed(&mut self, object: &Rc<Stored>) {
         self.sealed.insert(name(object.id), Rc::clone(object));
     }
 
     /// The head that replaces a lost one may need objects that were rightly deleted, or never stored.
-    pub fn count_absent_as_lost(&mut self) {
+    pub(super) fn count_absent_as_lost(&mut self) {
         self.lost.extend(self.sealed.clone().into_iter().filter(|(name, _)| !self.objects.contains_key(name)));
     }
 
-    pub fn has(&self, id: ObjectId) -> bool {
+    pub(super) fn has(&self, id: ObjectId) -> bool {
         self.objects.contains_key(&name(id))
     }
 
     /// Whether another object has the last record of this one.
-    pub fn has_elsewhere(&self, id: ObjectId) -> bool {
+    pub(super) fn has_elsewhere(&self, id: ObjectId) -> bool {
         let Some(own) = self.objects.get(&name(id)) else { return false };
         let last = own.offsets.end.plus(-1);
         own.log
@@ -103,41 +103,41 @@ impl Store {
     }
 
     /// Also finds a lost object, but none that a broker has deleted.
-    pub fn recall(&self, entry: &ObjectEntry) -> Option<&Rc<Stored>> {
+    pub(super) fn recall(&self, entry: &ObjectEntry) -> Option<&Rc<Stored>> {
         self.get(entry).or_else(|| self.lost.get(&name(entry.id?)))
     }
 
-    pub fn snapshot(&self) -> Snapshot {
+    pub(super) fn snapshot(&self) -> Snapshot {
         self.objects.clone()
     }
 
     /// The objects that only `copy` has, and then those that it lacks.
-    pub fn differences(&self, copy: &Snapshot) -> Vec<ObjectId> {
+    pub(super) fn differences(&self, copy: &Snapshot) -> Vec<ObjectId> {
         let deleted = copy.values().map(|object| object.id).filter(|id| !self.has(*id));
         deleted.chain(self.list().into_iter().filter(|id| !copy.contains_key(&name(*id)))).collect()
     }
 
-    pub fn lose(&mut self, id: ObjectId) {
+    pub(super) fn lose(&mut self, id: ObjectId) {
         self.lost.extend(self.objects.remove_entry(&name(id)));
     }
 
-    pub fn revert(&mut self, id: ObjectId, copy: &Snapshot) {
+    pub(super) fn revert(&mut self, id: ObjectId, copy: &Snapshot) {
         match copy.get(&name(id)) {
             Some(object) => self.put(object),
             None => self.lose(id),
         }
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Rc<Stored>> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Rc<Stored>> {
         self.objects.values()
     }
 
-    pub fn list(&self) -> Vec<ObjectId> {
+    pub(super) fn list(&self) -> Vec<ObjectId> {
         self.objects.values().map(|object| object.id).collect()
     }
 
     /// Returns the owner number, unless a later recovery owns the bucket.
-    pub fn claim(&mut self, recovery_index: u64) -> Option<u64> {
+    pub(super) fn claim(&mut self, recovery_index: u64) -> Option<u64> {
         if self.owner_recovery_index < Some(recovery_index) {
             (self.owner, self.owner_recovery_index) = (self.owner + 1, Some(recovery_index));
         }
@@ -145,11 +145,11 @@ impl Store {
     }
 
     /// Runs the production search on a copy of the folder in memory, where no request waits.
-    pub fn discover(&self, is_superseded: impl Fn(&BucketHead) -> bool) -> Option<BucketHead> {
+    pub(super) fn discover(&self, is_superseded: impl Fn(&BucketHead) -> bool) -> Option<BucketHead> {
         self.discover_footer(is_superseded)?.head
     }
 
-    pub fn discover_footer(&self, is_superseded: impl Fn(&BucketHead) -> bool) -> Option<ObjectFooter> {
+    pub(super) fn discover_footer(&self, is_superseded: impl Fn(&BucketHead) -> bool) -> Option<ObjectFooter> {
         let (bucket, folder) = (Bucket::in_memory(), PartitionFolder::new(TOPIC_ID, PartitionIndex(0)));
         let search = async {
             for object in self.objects.values() {

@@ -33,46 +33,46 @@ pub(super) struct Node {
 
 impl Tasks {
     /// The job is cancelled when `owner` is dropped.
-    pub fn spawn(&mut self, owner: &Rc<()>, job: impl Future<Output = ()> + 'static) {
+    pub(super) fn spawn(&mut self, owner: &Rc<()>, job: impl Future<Output = ()> + 'static) {
         self.0.push((Rc::downgrade(owner), Box::pin(job)));
     }
 
-    pub fn poll(&mut self) {
+    pub(super) fn poll(&mut self) {
         let mut context = Context::from_waker(Waker::noop());
         self.0.retain_mut(|(owner, job)| owner.strong_count() > 0 && job.as_mut().poll(&mut context).is_pending());
     }
 }
 
 impl Node {
-    pub fn world(&self) -> RefMut<'_, World> {
+    pub(super) fn world(&self) -> RefMut<'_, World> {
         self.shared.borrow_mut()
     }
 
-    pub fn broker(&self) -> RefMut<'_, Broker> {
+    pub(super) fn broker(&self) -> RefMut<'_, Broker> {
         RefMut::map(self.world(), |world| &mut world.clusters[self.cluster].brokers[self.id])
     }
 
-    pub fn trace(&self, event: fmt::Arguments<'_>) {
+    pub(super) fn trace(&self, event: fmt::Arguments<'_>) {
         self.world().trace(format_args!("broker {}.{} {event}", self.cluster, self.id));
     }
 
-    pub async fn until(&self, holds: impl Fn() -> bool) {
+    pub(super) async fn until(&self, holds: impl Fn() -> bool) {
         poll_fn(|_| if holds() { Poll::Ready(()) } else { Poll::Pending }).await;
     }
 
-    pub async fn next_tick(&self) {
+    pub(super) async fn next_tick(&self) {
         let now_ms = self.world().now_ms;
         self.until(|| self.world().now_ms > now_ms).await;
     }
 
     /// A request to the bucket.
-    pub async fn ask<T: 'static>(&self, work: impl Fn(&mut World) -> T + 'static) -> Result<T, StepError> {
+    pub(super) async fn ask<T: 'static>(&self, work: impl Fn(&mut World) -> T + 'static) -> Result<T, StepError> {
         let is_down = self.world().is_bucket_down();
         self.request(is_down, work).await.ok_or(StepError::Other)
     }
 
     /// S9.
-    pub async fn confirm_owner(&self) -> Result<(), StepError> {
+    pub(super) async fn confirm_owner(&self) -> Result<(), StepError> {
         let own = self.broker().image.owner;
         let began_ms = self.world().now_ms;
         let is_owner = self.ask(|world| world.store.owner).await == Ok(own) && own > 0;
@@ -80,12 +80,12 @@ impl Node {
         if is_owner { Ok(()) } else { Err(StepError::Other) }
     }
 
-    pub async fn get(&self, entry: ObjectEntry) -> Result<Rc<Stored>, StepError> {
+    pub(super) async fn get(&self, entry: ObjectEntry) -> Result<Rc<Stored>, StepError> {
         self.ask(move |world| world.store.get(&entry).cloned()).await?.ok_or(StepError::FooterLost)
     }
 
     /// Repeats the change until it is decided, and returns when the broker's image shows the outcome.
-    pub async fn propose(&self, change: Kind) -> Result<(), StepError> {
+    pub(super) async fn propose(&self, change: Kind) -> Result<(), StepError> {
         let (cluster, id, epoch) = (self.cluster, self.id, self.broker().image.partition.leader_epoch);
         loop {
             let change = change.clone();

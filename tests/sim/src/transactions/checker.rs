@@ -47,7 +47,13 @@ enum Progress {
 
 impl Checker {
     /// Returns the index of the transaction, which is also the offset that it commits.
-    pub fn begin(&mut self, identity: Identity, record_count: usize, has_offset: bool, is_after_faults: bool) -> usize {
+    pub(super) fn begin(
+        &mut self,
+        identity: Identity,
+        record_count: usize,
+        has_offset: bool,
+        is_after_faults: bool,
+    ) -> usize {
         self.transactions.push(Transaction {
             identity,
             record_count,
@@ -60,16 +66,16 @@ impl Checker {
         self.transactions.len() - 1
     }
 
-    pub fn initialized(&mut self, identity: Identity) {
+    pub(super) fn initialized(&mut self, identity: Identity) {
         let highest = self.initialized.entry(identity.id).or_insert(identity);
         *highest = identity.max(*highest);
     }
 
-    pub fn commit_requested(&mut self, index: usize) {
+    pub(super) fn commit_requested(&mut self, index: usize) {
         self.transactions[index].progress = Progress::CommitRequested;
     }
 
-    pub fn commit_acknowledged(&mut self, index: usize) {
+    pub(super) fn commit_acknowledged(&mut self, index: usize) {
         let transaction = &mut self.transactions[index];
         transaction.progress = Progress::CommitAcknowledged;
         if transaction.is_after_faults {
@@ -80,12 +86,12 @@ impl Checker {
         }
     }
 
-    pub fn has_recovered(&self, id: usize) -> bool {
+    pub(super) fn has_recovered(&self, id: usize) -> bool {
         self.recovered.contains(&id)
     }
 
     /// The records of one command.
-    pub fn applied(&mut self, records: &[Record]) {
+    pub(super) fn applied(&mut self, records: &[Record]) {
         let kinds = || records.iter().filter_map(|record| record.kind.as_ref());
         let is_commit =
             kinds().any(|kind| matches!(kind, Kind::TransactionalId(id) if id.phase() == Phase::PrepareCommit));
@@ -107,7 +113,7 @@ impl Checker {
         }
     }
 
-    pub fn appended(&mut self, batch: Batch) {
+    pub(super) fn appended(&mut self, batch: Batch) {
         let key = (batch.identity.producer_id, batch.partition);
         if self.damaged.contains(&key) {
             return;
@@ -120,7 +126,7 @@ impl Checker {
         }
     }
 
-    pub fn consumed(&mut self, batch: Batch) {
+    pub(super) fn consumed(&mut self, batch: Batch) {
         let transaction = &mut self.transactions[batch.transaction];
         transaction.consumed_count += 1;
         if self.damaged.contains(&(batch.identity.producer_id, batch.partition)) {
@@ -133,18 +139,18 @@ impl Checker {
         }
     }
 
-    pub fn lost_marker(&mut self, producer_id: i64, partition: usize) {
+    pub(super) fn lost_marker(&mut self, producer_id: i64, partition: usize) {
         self.damaged.insert((producer_id, partition));
     }
 
-    pub fn resolved_as_committed(&mut self, first: Batch) {
+    pub(super) fn resolved_as_committed(&mut self, first: Batch) {
         if self.transactions[first.transaction].progress == Progress::Begun {
             self.fail(first.transaction, "lost its abort marker and got a commit marker");
         }
     }
 
     /// Returns the number of acknowledged commits.
-    pub fn finish(&mut self, state: &State, partitions: &[Partition]) -> Result<u64, Violation> {
+    pub(super) fn finish(&mut self, state: &State, partitions: &[Partition]) -> Result<u64, Violation> {
         if let Some(message) = self.stall(state, partitions) {
             self.violation.get_or_insert(Violation { invariant: 21, message });
         }

@@ -40,7 +40,7 @@ pub(super) enum Caller {
 
 impl Coordinator {
     /// Transactional id 0 starts near the end of its epochs.
-    pub fn new(rng: &mut Rng) -> Coordinator {
+    pub(super) fn new(rng: &mut Rng) -> Coordinator {
         let kinds = [
             Kind::Feature(FeatureRecord { name: features::VERSION.to_owned(), level: features::LEVEL }),
             Kind::Topic(TopicRecord { name: TOPIC.to_owned(), topic_id: id_bytes(TOPIC_ID), ..TopicRecord::default() }),
@@ -65,16 +65,16 @@ impl Coordinator {
         }
     }
 
-    pub fn state(&self) -> &State {
+    pub(super) fn state(&self) -> &State {
         self.machine.state()
     }
 
-    pub fn next_deadline_ms(&self) -> u64 {
+    pub(super) fn next_deadline_ms(&self) -> u64 {
         self.session.next_deadline().since(MonoTime::ZERO).as_millis() as u64
     }
 
     /// Stores the result of a decision that this scenario does not simulate.
-    pub fn store(&mut self, kind: Kind) {
+    pub(super) fn store(&mut self, kind: Kind) {
         self.machine = rebuilt(&self.machine, [kind]);
     }
 }

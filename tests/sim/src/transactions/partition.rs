@@ -62,7 +62,7 @@ pub(super) struct Question {
 
 impl Partition {
     /// Whether no transaction holds the consumer back.
-    pub fn is_consumed(&self) -> bool {
+    pub(super) fn is_consumed(&self) -> bool {
         self.consumed == self.log.len()
     }
 

@@ -57,7 +57,7 @@ impl Identity {
         Identity { id, producer_id: -1, epoch: -1 }
     }
 
-    pub fn to_proto(self) -> TransactionalProducer {
+    pub(super) fn to_proto(self) -> TransactionalProducer {
         TransactionalProducer {
             transactional_id: self.id.to_string(),
             producer_id: self.producer_id,

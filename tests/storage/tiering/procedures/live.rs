@@ -12,7 +12,7 @@ use thalweg_tests::{Cli, Cluster, until, until_some, until_value};
 use crate::tiering::fixture::{objects_below, value};
 
 /// Two brokers with the [`TOPICS`]. Buckets are directories in the user's home.
-pub struct Live {
+pub(super) struct Live {
     /// Of each topic, with the number of its records.
     producers: RefCell<Vec<(Running, i64)>>,
     pub cluster: Cluster,
@@ -20,10 +20,10 @@ pub struct Live {
 }
 
 /// Retention deletes from the first all the time. The second keeps everything, so retention hides no loss.
-pub const TOPICS: [&str; 2] = ["orders", "ledger"];
+pub(super) const TOPICS: [&str; 2] = ["orders", "ledger"];
 
 impl Live {
-    pub fn without_topics() -> Live {
+    pub(super) fn without_topics() -> Live {
         let properties = [
             "'default.replication.factor' = 2",
             "'num.partitions' = 1",
@@ -37,7 +37,7 @@ impl Live {
     }
 
     /// With the bucket `bucket`.
-    pub fn start() -> Live {
+    pub(super) fn start() -> Live {
         let mut live = Live::without_topics();
         live.cli.ok(&format!("cluster config set remote.storage.url {}", live.url("bucket")));
         for topic in TOPICS {
@@ -48,7 +48,7 @@ impl Live {
         live
     }
 
-    pub fn start_load(&mut self) {
+    pub(super) fn start_load(&mut self) {
         self.cli
             .ok(&format!("topic alter orders --set retention.bytes={}", RETAINED_COUNT * value(0).len() as i64 * 2));
         for topic in TOPICS {
@@ -66,34 +66,34 @@ impl Live {
         }
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.cli.home().join(name)
     }
 
-    pub fn url(&self, bucket: &str) -> String {
+    pub(super) fn url(&self, bucket: &str) -> String {
         format!("file://{}", self.path(bucket).display())
     }
 
     /// `pointer` is relative to the partition in `topic describe`.
-    pub fn try_offset(&self, topic: &str, pointer: &str) -> Option<i64> {
+    pub(super) fn try_offset(&self, topic: &str, pointer: &str) -> Option<i64> {
         self.write(BURST_COUNT);
         let ran = self.cli.run(&format!("topic describe {topic} --format json"));
         serde_json::from_str::<serde_json::Value>(&ran.out).ok()?[0]["partitions"][0].pointer(pointer)?.as_i64()
     }
 
-    pub fn offset(&self, topic: &str, pointer: &str) -> i64 {
+    pub(super) fn offset(&self, topic: &str, pointer: &str) -> i64 {
         until_some(&format!("{pointer} of {topic}"), || self.try_offset(topic, pointer))
     }
 
     #[track_caller]
-    pub fn until_reached(&self, topic: &str, pointer: &str, offset: i64) {
+    pub(super) fn until_reached(&self, topic: &str, pointer: &str, offset: i64) {
         let what = format!("{pointer} of {topic} reaches {offset}");
         until_value(&what, || self.try_offset(topic, pointer), |seen| *seen >= Some(offset));
     }
 
     /// Waits until later records are uploaded and evicted, and retention has deleted an object.
     #[track_caller]
-    pub fn until_steady(&self, bucket: &str) {
+    pub(super) fn until_steady(&self, bucket: &str) {
         let ends = TOPICS.map(|topic| self.offset(topic, END));
         for (topic, end) in TOPICS.into_iter().zip(ends) {
             self.until_reached(topic, LOCAL_START, end + 1);
@@ -107,7 +107,7 @@ impl Live {
     }
 
     /// Stops the load. Every record from `ledger_start` on must be readable, and those that the retention of `orders` keeps.
-    pub fn assert_keeps(&mut self, ledger_start: i64) {
+    pub(super) fn assert_keeps(&mut self, ledger_start: i64) {
         for (topic, (_producer, end)) in TOPICS.into_iter().zip(self.producers.take()) {
             self.until_reached(topic, END, end);
             let start = if topic == "ledger" { ledger_start } else { end - RETAINED_COUNT };
@@ -118,7 +118,7 @@ impl Live {
     }
 
     /// Copies the objects that `to` lacks, as a store's tool does: each is whole or absent, and deleted ones are skipped.
-    pub fn copy_objects(&self, from: &str, to: &str) {
+    pub(super) fn copy_objects(&self, from: &str, to: &str) {
         for object in objects_below(&self.path(from)) {
             let copy = self.path(to).join(object.strip_prefix(self.path(from)).unwrap());
             if !copy.exists() && fs::copy(&object, self.path("part")).is_ok() {
@@ -128,7 +128,7 @@ impl Live {
         }
     }
 
-    pub fn coordinator_config(&self) -> PathBuf {
+    pub(super) fn coordinator_config(&self) -> PathBuf {
         self.cluster.log_dir(0).parent().and_then(Path::parent).unwrap().join("coordinator-1.toml")
     }
 }
@@ -140,9 +140,9 @@ impl Deployment for Live {
     }
 }
 
-pub const START: &str = "/log_start_offset";
-pub const END: &str = "/log_end_offset";
-pub const LOCAL_START: &str = "/tier/local_start_offset";
-pub const UPLOADED_END: &str = "/tier/uploaded_end_offset";
+pub(super) const START: &str = "/log_start_offset";
+pub(super) const END: &str = "/log_end_offset";
+pub(super) const LOCAL_START: &str = "/tier/local_start_offset";
+pub(super) const UPLOADED_END: &str = "/tier/uploaded_end_offset";
 const RETAINED_COUNT: i64 = 30;
 const BURST_COUNT: i64 = 2;

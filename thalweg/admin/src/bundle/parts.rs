@@ -13,7 +13,7 @@ use crate::doctor::findings::Finding;
 use crate::health::view::HealthView;
 
 #[derive(Serialize)]
-pub struct Document<'a> {
+pub(super) struct Document<'a> {
     pub collected_at: String,
     pub version: &'static str,
     pub missing: &'a [String],
@@ -24,7 +24,7 @@ pub struct Document<'a> {
 }
 
 #[derive(Serialize)]
-pub struct ClusterPart {
+pub(super) struct ClusterPart {
     pub cluster_id: Option<String>,
     pub brokers: Vec<BrokerPart>,
     pub plan: Option<PlanReport>,
@@ -38,7 +38,7 @@ pub struct ClusterPart {
 }
 
 #[derive(Serialize)]
-pub struct BrokerPart {
+pub(super) struct BrokerPart {
     pub broker: i32,
     pub state: Option<&'static str>,
     #[serde(flatten)]
@@ -46,7 +46,7 @@ pub struct BrokerPart {
 }
 
 #[derive(Serialize)]
-pub struct BrokerAnswers {
+pub(super) struct BrokerAnswers {
     pub report: NodeReport,
     /// Unlike the other parts, it is `null` if it could not be read.
     pub health: Option<BrokerHealth>,
@@ -60,20 +60,20 @@ pub struct BrokerAnswers {
 }
 
 #[derive(Serialize)]
-pub struct QuorumPart {
+pub(super) struct QuorumPart {
     pub quorum: QuorumReport,
     pub coordinators: Vec<CoordinatorPart>,
 }
 
 #[derive(Serialize)]
-pub struct CoordinatorPart {
+pub(super) struct CoordinatorPart {
     pub coordinator: u64,
     /// As [`BrokerAnswers::node`].
     pub node: Value,
 }
 
 #[derive(Serialize)]
-pub struct TopicPart {
+pub(super) struct TopicPart {
     pub topic: String,
     pub id: String,
     pub min_isr: i32,
@@ -84,7 +84,7 @@ pub struct TopicPart {
 }
 
 impl TopicPart {
-    pub fn of(topic: &PlacedTopic) -> TopicPart {
+    pub(super) fn of(topic: &PlacedTopic) -> TopicPart {
         let line =
             |(index, one): (usize, &PlacedPartition)| format!("{index}: {}", json!(one).to_string().replace('"', ""));
         TopicPart {
@@ -98,7 +98,7 @@ impl TopicPart {
 }
 
 #[derive(Serialize)]
-pub struct GroupPart {
+pub(super) struct GroupPart {
     pub group: String,
     #[serde(rename = "type")]
     pub kind: String,
@@ -106,20 +106,20 @@ pub struct GroupPart {
 }
 
 impl GroupPart {
-    pub fn of(group: GroupListing) -> GroupPart {
+    pub(super) fn of(group: GroupListing) -> GroupPart {
         GroupPart { group: group.group_id, kind: group.kind, state: group.state }
     }
 }
 
 #[derive(Serialize)]
-pub struct ConfigPart {
+pub(super) struct ConfigPart {
     pub name: String,
     pub value: Option<String>,
     pub source: &'static str,
 }
 
 impl ConfigPart {
-    pub fn of(entry: ConfigEntry) -> ConfigPart {
+    pub(super) fn of(entry: ConfigEntry) -> ConfigPart {
         let is_secret = entry.is_sensitive || is_secret_name(&entry.name);
         let value = if is_secret { Some(HIDDEN.to_owned()) } else { entry.value };
         ConfigPart { name: entry.name, value, source: entry.source.name() }

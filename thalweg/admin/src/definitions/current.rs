@@ -24,7 +24,7 @@ pub(super) struct Current {
 
 impl Current {
     /// Reads only what `wanted` concerns, so that a team's owner can define its topics without rights on the cluster.
-    pub async fn read(client: &Client, wanted: &Definitions) -> Result<Current, Failure> {
+    pub(super) async fn read(client: &Client, wanted: &Definitions) -> Result<Current, Failure> {
         let (admin, managed) = (client.admin(), &wanted.managed);
         let mut current = Current { topics: admin.topics().await?, ..Current::default() };
         current.topics.retain(|_, topic| !topic.is_internal);

@@ -30,7 +30,7 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub fn add(&mut self, file: &Path, text: &str) {
+    pub(super) fn add(&mut self, file: &Path, text: &str) {
         self.file = file.to_owned();
         // A failed export leaves such a file, which would pass every check.
         if text.trim().is_empty() {
@@ -40,7 +40,7 @@ impl Reader {
         self.note(read);
     }
 
-    pub fn finish(mut self) -> Result<Definitions, Vec<String>> {
+    pub(super) fn finish(mut self) -> Result<Definitions, Vec<String>> {
         self.errors.extend(teams::expand(&self.teams, &mut self.found));
         if self.errors.is_empty() { Ok(self.found) } else { Err(self.errors) }
     }

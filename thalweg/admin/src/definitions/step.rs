@@ -64,7 +64,7 @@ pub struct ChangeView {
 
 impl Step {
     /// Also the key of its place in the files.
-    pub fn subject(&self) -> String {
+    pub(super) fn subject(&self) -> String {
         match self {
             Step::SetLimit { after: Limit { name, .. }, .. } | Step::DeleteLimit(name) => format!("limit {name}"),
             Step::CreateTopic(name, _)
@@ -81,7 +81,7 @@ impl Step {
         }
     }
 
-    pub fn view(&self) -> ChangeView {
+    pub(super) fn view(&self) -> ChangeView {
         let (action, differences) = match self {
             Step::SetLimit { before, after } => {
                 let action = if before.is_some() { Action::Change } else { Action::Create };

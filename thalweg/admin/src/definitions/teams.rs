@@ -82,7 +82,7 @@ fn located(found: &Definitions, team: &str, message: &str) -> String {
 
 impl Team {
     /// What its limit covers.
-    pub fn topic_prefixes(&self) -> Vec<String> {
+    pub(super) fn topic_prefixes(&self) -> Vec<String> {
         self.prefixes.iter().flat_map(|prefix| derived_prefixes(prefix).into_iter().take(2)).collect()
     }
 

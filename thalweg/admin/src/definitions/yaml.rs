@@ -111,7 +111,7 @@ impl Node {
         }
     }
 
-    pub fn text(&self) -> Checked<&str> {
+    pub(super) fn text(&self) -> Checked<&str> {
         match &self.value {
             Value::Null => fault(self.line, "a value is missing; for an empty one write '', and put null in quotes"),
             Value::Text(text) => Ok(text),
@@ -119,12 +119,12 @@ impl Node {
         }
     }
 
-    pub fn parsed<T, E: ToString>(&self, parse: impl Fn(&str) -> Result<T, E>) -> Checked<T> {
+    pub(super) fn parsed<T, E: ToString>(&self, parse: impl Fn(&str) -> Result<T, E>) -> Checked<T> {
         parse(self.text()?).map_err(|cause| Fault { line: self.line, message: cause.to_string() })
     }
 
     /// One value counts as a list of one.
-    pub fn items(&self) -> &[Node] {
+    pub(super) fn items(&self) -> &[Node] {
         match &self.value {
             Value::Null => &[],
             Value::List(items) => items,
@@ -133,7 +133,7 @@ impl Node {
     }
 
     /// A list of names. A certificate's name has commas, and also `=`.
-    pub fn names<T, E: ToString>(&self, parse: impl Fn(&str) -> Result<T, E>) -> Checked<Vec<T>> {
+    pub(super) fn names<T, E: ToString>(&self, parse: impl Fn(&str) -> Result<T, E>) -> Checked<Vec<T>> {
         if let Some([_, part]) = self.items().array_windows().find(|[name, next]| next.continues(name)) {
             return fault(part.line, "a comma splits this name; put each certificate's name in quotes");
         }
@@ -159,7 +159,7 @@ impl Node {
         self.text().ok().filter(|_| !self.is_quoted)
     }
 
-    pub fn entries(&self) -> Checked<&[Entry]> {
+    pub(super) fn entries(&self) -> Checked<&[Entry]> {
         match &self.value {
             Value::Null => Ok(&[]),
             Value::Map(entries) => Ok(entries),
@@ -171,7 +171,7 @@ impl Node {
     }
 
     /// The values of a map with fixed keys, in their order. Letter case is ignored, and `_` counts as `-`.
-    pub fn fields<const N: usize>(&self, keys: [&str; N]) -> Checked<[Option<&Node>; N]> {
+    pub(super) fn fields<const N: usize>(&self, keys: [&str; N]) -> Checked<[Option<&Node>; N]> {
         let mut values = [None; N];
         for Entry { key, line, value } in self.entries()? {
             let plain = thalweg_model::limits::prefix(key, KEY_BYTES_MAX).to_lowercase().replace('_', "-");

@@ -37,7 +37,7 @@ const LIBRDKAFKA: &[Fault] = &[
 ];
 
 /// Which of the clients that have connected are wrong.
-pub fn of_clients(about: &str, clients: &[ClientReport]) -> Vec<Finding> {
+pub(super) fn of_clients(about: &str, clients: &[ClientReport]) -> Vec<Finding> {
     let mut found = Vec::new();
     for client in clients {
         let Some(version) = librdkafka(client) else { continue };

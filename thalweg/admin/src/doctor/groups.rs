@@ -8,7 +8,7 @@ use super::findings::Finding;
 use crate::commands::Commands;
 use crate::group::diagnosis::{self, DiagnosisView, UNSUPPORTED};
 
-pub async fn examine(admin: &Admin, commands: &Commands) -> Vec<Finding> {
+pub(super) async fn examine(admin: &Admin, commands: &Commands) -> Vec<Finding> {
     let all = match diagnosis::fetch(admin, None).await {
         Ok(Some(diagnoses)) => diagnoses.groups,
         Ok(None) => return vec![Finding::good(ABOUT, format!("not checked: {UNSUPPORTED}"))],

@@ -14,7 +14,7 @@ use crate::Notes;
 use crate::commands::Commands;
 use crate::topic::holds;
 
-pub async fn examine(admin: &Admin, brokers: BTreeSet<NodeId>, commands: &Commands) -> Vec<Finding> {
+pub(super) async fn examine(admin: &Admin, brokers: BTreeSet<NodeId>, commands: &Commands) -> Vec<Finding> {
     let mut notes = Notes::new();
     let all = holds::fetch(admin, brokers, "", &mut notes).await;
     let mut found = Vec::from_iter(notes.iter().map(|note| Finding::unchecked(ABOUT, note)));

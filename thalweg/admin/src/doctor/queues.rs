@@ -6,7 +6,7 @@ use super::findings::Finding;
 use crate::commands::Commands;
 use crate::group::problems::queue_problems;
 
-pub async fn examine(admin: &Admin, commands: &Commands) -> Vec<Finding> {
+pub(super) async fn examine(admin: &Admin, commands: &Commands) -> Vec<Finding> {
     let problems = queue_problems(admin, None, commands).await;
     if problems.is_empty() {
         return vec![Finding::good(ABOUT, "no share group reports a problem".to_owned())];

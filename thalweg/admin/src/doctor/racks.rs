@@ -14,7 +14,7 @@ use crate::broker::obstacles::first_names;
 use crate::commands::Commands;
 
 /// Nothing for a cluster without racks, and for Apache Kafka.
-pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Vec<Finding> {
+pub(super) async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Vec<Finding> {
     if cluster.brokers.values().all(|broker| broker.rack.is_none()) {
         return Vec::new();
     }

@@ -8,7 +8,7 @@ use thalweg_model::NodeId;
 use super::findings::Finding;
 
 /// Empty for a version without this report.
-pub async fn examine(admin: &Admin, node: NodeId, about: &str) -> Vec<Finding> {
+pub(super) async fn examine(admin: &Admin, node: NodeId, about: &str) -> Vec<Finding> {
     let report = match admin.exposure(node).await {
         Ok(Some(report)) => report,
         Ok(None) => return Vec::new(),

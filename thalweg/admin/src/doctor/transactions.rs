@@ -13,7 +13,7 @@ use crate::commands::Commands;
 use crate::txn::{abort_command, ask_leaders, open_in, open_ms, timeout_ms};
 
 /// Starts from the partitions, so that it also finds transactions that no coordinator has open.
-pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Vec<Finding> {
+pub(super) async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Vec<Finding> {
     let (open, answered_count) = ask_leaders(admin, cluster, |_| true).await;
     let mut found = judge(admin, cluster, oldest_of_each_partition(open), commands).await;
     let count: usize = cluster.topics.values().map(|topic| topic.partitions.len()).sum();

@@ -12,7 +12,7 @@ use thalweg_model::{ErrorCode, NodeId};
 use super::{ADMIN_BROKER, Check, Examination, Fault, RequestError, in_time, replicas};
 use crate::commands::Commands;
 
-pub fn controller(cluster: &Metadata, commands: &Commands) -> Check {
+pub(crate) fn controller(cluster: &Metadata, commands: &Commands) -> Check {
     let name = ADMIN_BROKER;
     match cluster.controller {
         Some(node) => Check::new(name, format!("broker {node}")),
@@ -23,7 +23,7 @@ pub fn controller(cluster: &Metadata, commands: &Commands) -> Check {
     }
 }
 
-pub fn registered(brokers: &[BrokerReport], cluster: &Metadata, commands: &Commands) -> Check {
+pub(crate) fn registered(brokers: &[BrokerReport], cluster: &Metadata, commands: &Commands) -> Check {
     let (name, count) = ("every registered broker serves", brokers.len());
     let fenced: Vec<NodeId> =
         brokers.iter().filter(|broker| broker.is_fenced).map(|broker| NodeId(broker.node_id)).collect();
@@ -63,7 +63,7 @@ pub(super) fn without_listener(asker: &ArrivalReport, commands: &Commands) -> Ve
 }
 
 /// A broker with a higher id at the address of broker `id`. It answers in place of that broker, which is not fenced yet.
-pub fn replacement(cluster: &Metadata, id: NodeId) -> Option<NodeId> {
+pub(crate) fn replacement(cluster: &Metadata, id: NodeId) -> Option<NodeId> {
     let old = cluster.brokers.get(&id)?;
     let mut later = cluster.brokers.range(id..).skip(1);
     later.find(|(_, other)| (&other.host, other.port) == (&old.host, old.port)).map(|(id, _)| *id)
@@ -89,7 +89,7 @@ fn remedy_for_dead(id: NodeId, cluster: &Metadata, commands: &Commands) -> Strin
 }
 
 /// `None` unless the broker says that it has stopped serving because of its metadata lag. [`examine`] reports the other cases.
-pub async fn stopped_by_lag(admin: &Admin, id: NodeId) -> Option<Check> {
+pub(crate) async fn stopped_by_lag(admin: &Admin, id: NodeId) -> Option<Check> {
     let lag = tokio::time::timeout(LAG_TIMEOUT, admin.metadata_lag(id)).await.ok()?.ok()??;
     lag.has_stopped.then(|| lagging(id, &lag))
 }
@@ -117,7 +117,7 @@ pub(super) fn silent(id: NodeId, error: &RequestError, commands: &Commands) -> C
 }
 
 /// The checks that need a response from the broker itself.
-pub async fn examine(admin: &Admin, id: NodeId, commands: &Commands) -> Examination {
+pub(crate) async fn examine(admin: &Admin, id: NodeId, commands: &Commands) -> Examination {
     let mut found = Examination::default();
     let requests = async {
         let mut dirs = admin.log_dirs(id).await?;

@@ -11,7 +11,7 @@ use super::{Check, Examination, Fault};
 use crate::commands::Commands;
 
 /// Empty for a cluster without a bucket.
-pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Examination {
+pub(super) async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Examination {
     let (reports, gap) = super::reports(cluster, |id| admin.bucket_health(id)).await;
     let mut found = judge(&reports, commands);
     if let Some(gap) = gap {

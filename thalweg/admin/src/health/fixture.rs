@@ -4,7 +4,7 @@ use thalweg_client::{BrokerInfo, Metadata, PartitionInfo, TopicInfo};
 use thalweg_model::{LeaderEpoch, NodeId, TopicId};
 
 /// Has the partition `t-0`, which the first of `isr` leads. Brokers whose ids end in the same digit share an address.
-pub fn cluster(brokers: &[i32], replicas: &[i32], isr: &[i32]) -> Metadata {
+pub(crate) fn cluster(brokers: &[i32], replicas: &[i32], isr: &[i32]) -> Metadata {
     let nodes = |ids: &[i32]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
     let partition = PartitionInfo {
         index: 0,

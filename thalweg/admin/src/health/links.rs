@@ -10,7 +10,7 @@ use crate::link::problems::problems;
 use crate::link::status::LinkStatus;
 
 /// Empty for a cluster without a link.
-pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Examination {
+pub(super) async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Examination {
     let mut found = Examination::default();
     let mut gaps = Notes::new();
     let links = LinkStatus::fetch_from(admin, cluster, "", &mut gaps).await.unwrap_or_else(|failure| {

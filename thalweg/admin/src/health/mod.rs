@@ -1,6 +1,6 @@
 //! The health checks of a cluster. It is unhealthy if some client cannot write or read, or if a failure has left no spare.
 
-pub mod brokers;
+pub(crate) mod brokers;
 mod bucket;
 mod causes;
 pub mod clocks;
@@ -12,7 +12,7 @@ pub(crate) mod partitions;
 pub mod quorum;
 mod replicas;
 pub(crate) mod token_keys;
-pub mod view;
+pub(crate) mod view;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

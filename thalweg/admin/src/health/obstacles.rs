@@ -27,7 +27,7 @@ pub(crate) struct Survey {
 }
 
 impl Survey {
-    pub async fn of_unfenced(admin: &Admin, cluster: &Metadata) -> Survey {
+    pub(crate) async fn of_unfenced(admin: &Admin, cluster: &Metadata) -> Survey {
         let requests: Vec<_> = cluster.brokers.keys().map(|id| in_time(thalweg_calls::obstacles(admin, *id))).collect();
         let responses = join_all(requests).await;
         let mut survey = Survey::default();
@@ -41,7 +41,7 @@ impl Survey {
     }
 
     /// A fenced broker that still runs may know why it is fenced.
-    pub async fn add_fenced(&mut self, admin: &Admin) {
+    pub(crate) async fn add_fenced(&mut self, admin: &Admin) {
         let fenced: BTreeMap<i32, String> =
             self.reports.values().flat_map(|report| report.fenced_addresses.clone()).collect_tree();
         let requests: Vec<_> = fenced
@@ -58,21 +58,21 @@ impl Survey {
         }
     }
 
-    pub fn is_stuck(&self, id: NodeId) -> bool {
+    pub(crate) fn is_stuck(&self, id: NodeId) -> bool {
         self.reports.get(&id).is_some_and(|report| report.disks.iter().any(|disk| disk.is_stuck))
     }
 
-    pub fn is_unavailable(&self, id: NodeId) -> bool {
+    pub(crate) fn is_unavailable(&self, id: NodeId) -> bool {
         self.silent.contains_key(&id) || self.is_stuck(id)
     }
 
     /// The brokers that cannot fetch from `leader`.
-    pub fn cut_from(&self, leader: NodeId) -> BTreeSet<NodeId> {
+    pub(crate) fn cut_from(&self, leader: NodeId) -> BTreeSet<NodeId> {
         self.reports.iter().filter(|(_, report)| report.unreached.contains(&leader.0)).map(|(id, _)| *id).collect_tree()
     }
 
     /// The excluded replica that rejoins the partition's ISR as soon as a member stops or fails (REPLICATION D7).
-    pub fn standby_of(&self, partition: &PartitionInfo) -> Option<NodeId> {
+    pub(crate) fn standby_of(&self, partition: &PartitionInfo) -> Option<NodeId> {
         let lagging = self.reports.get(&partition.leader?)?.lagging_brokers.as_ref()?;
         let is_excluded =
             |id| self.reports.get(id).and_then(|report| report.slowness).is_some_and(|one| one.is_excluded);
@@ -80,7 +80,7 @@ impl Survey {
         outside.find(|id| is_excluded(*id) && !lagging.contains(&id.0) && !partition.offline.contains(id)).copied()
     }
 
-    pub fn judge(&self, cluster: &Metadata, commands: &Commands) -> Examination {
+    pub(crate) fn judge(&self, cluster: &Metadata, commands: &Commands) -> Examination {
         let mut found = Examination::default();
         found.checks.extend(self.silent.iter().map(|(id, error)| brokers::silent(*id, error, commands)));
         for (id, report) in &self.reports {

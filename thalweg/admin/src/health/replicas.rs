@@ -9,7 +9,7 @@ use super::Check;
 use crate::commands::Commands;
 
 /// One failing check for each damaged replica of a broker. Kafka and earlier releases report none.
-pub async fn checks(admin: &Admin, id: NodeId, commands: &Commands) -> Result<Vec<Check>, ClientError> {
+pub(super) async fn checks(admin: &Admin, id: NodeId, commands: &Commands) -> Result<Vec<Check>, ClientError> {
     let mut problems = match admin.replica_problems(id).await {
         Err(ClientError::UnsupportedApi { .. } | ClientError::Broker { code: ErrorCode::InvalidRequest, .. }) => {
             Vec::new()

@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use super::{PartitionKey, REQUESTS_AT_ONCE, key_of};
 
 #[derive(Debug, Default)]
-pub struct Holes {
+pub(super) struct Holes {
     /// Only the partitions that have any.
     pub partitions: BTreeMap<PartitionKey, Lost>,
     /// Whether all records were read. Otherwise only the objects' sizes and the manifests were checked.
@@ -23,7 +23,7 @@ pub struct Holes {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Lost {
+pub(super) struct Lost {
     pub offsets: Vec<Range<i64>>,
     pub remaining_bytes: u64,
 }

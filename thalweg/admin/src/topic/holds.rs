@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::Notes;
 
 /// Sorted. With an empty `topic`, only the groups that hold or have lost records, in all topics.
-pub async fn fetch(admin: &Admin, brokers: BTreeSet<NodeId>, topic: &str, notes: &mut Notes) -> Vec<GroupHold> {
+pub(crate) async fn fetch(admin: &Admin, brokers: BTreeSet<NodeId>, topic: &str, notes: &mut Notes) -> Vec<GroupHold> {
     let calls = brokers.iter().map(|node| timeout(RESPONSE_TIMEOUT, thalweg_calls::group_holds(admin, *node, topic)));
     let mut holds: Vec<GroupHold> = Vec::new();
     for (node, response) in brokers.iter().zip(join_all(calls).await) {

@@ -2,7 +2,7 @@
 
 pub mod change;
 pub mod describe;
-pub mod holds;
+pub(crate) mod holds;
 pub mod list;
 pub mod losses;
 pub mod min_isr;

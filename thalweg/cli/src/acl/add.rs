@@ -11,7 +11,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, note};
 
 #[derive(Debug, Args)]
-pub struct Add {
+pub(crate) struct Add {
     #[command(flatten)]
     selection: Selection,
     #[command(flatten)]
@@ -23,7 +23,7 @@ pub struct Add {
 }
 
 impl Add {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let acls = self.selection.parsed().new_acls().map_err(Failure::usage)?;
         let (admin, lockouts) = (self.connection.open().await?.admin(), acl::lockouts(&acls));
         if self.confirm.will_ask() {

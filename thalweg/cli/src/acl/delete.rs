@@ -11,7 +11,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{self, Output};
 
 #[derive(Debug, Args)]
-pub struct Delete {
+pub(crate) struct Delete {
     #[command(flatten)]
     selection: Selection,
     #[command(flatten)]
@@ -23,7 +23,7 @@ pub struct Delete {
 }
 
 impl Delete {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let selection = self.selection.parsed();
         selection.check_limited()?;
         let admin = self.connection.open().await?.admin();

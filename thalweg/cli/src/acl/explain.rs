@@ -15,7 +15,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{self, Output};
 
 #[derive(Debug, Args)]
-pub struct Explain {
+pub(crate) struct Explain {
     /// Such as User:alice or alice
     #[arg(long, value_parser = principal)]
     principal: String,
@@ -37,7 +37,7 @@ pub struct Explain {
 }
 
 impl Explain {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let Explain { principal, member_of, operation, host, .. } = self;
         let [(resource_type, name)] = self.resources.all()[..] else { return Err(Failure::usage(NO_RESOURCE)) };
         if operation == Operation::All {

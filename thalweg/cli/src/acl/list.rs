@@ -10,7 +10,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::Output;
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     #[command(flatten)]
     selection: Selection,
     #[command(flatten)]
@@ -20,7 +20,7 @@ pub struct List {
 }
 
 impl List {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         print(&self.selection.parsed().find(&admin, Acl::covers).await?, self.output)
     }

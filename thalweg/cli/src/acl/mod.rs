@@ -14,7 +14,7 @@ use thalweg_model::acl::Acl;
 use crate::shared::output::{self, Output, Table};
 
 #[derive(Debug, Subcommand)]
-pub enum AclCommand {
+pub(crate) enum AclCommand {
     /// Allow or deny operations
     #[command(visible_alias = "create")]
     Add(add::Add),
@@ -26,7 +26,7 @@ pub enum AclCommand {
     Explain(explain::Explain),
 }
 
-pub async fn run(command: AclCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: AclCommand) -> Result<(), Failure> {
     match command {
         AclCommand::Add(verb) => verb.run().await,
         AclCommand::List(verb) => verb.run().await,

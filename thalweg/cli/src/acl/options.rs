@@ -5,7 +5,7 @@ use thalweg_admin::acl::{self, principal};
 use thalweg_model::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 #[derive(Debug, Args)]
-pub struct Resources {
+pub(super) struct Resources {
     /// A topic, or '*' for all; repeatable
     #[arg(long)]
     topic: Vec<String>,
@@ -21,7 +21,7 @@ pub struct Resources {
 }
 
 impl Resources {
-    pub fn all(&self) -> Vec<(ResourceType, &str)> {
+    pub(super) fn all(&self) -> Vec<(ResourceType, &str)> {
         let named = [
             (ResourceType::Topic, &self.topic),
             (ResourceType::Group, &self.group),
@@ -34,7 +34,7 @@ impl Resources {
 
 /// The options that describe ACLs to add, list or delete.
 #[derive(Debug, Args)]
-pub struct Selection {
+pub(super) struct Selection {
     /// Such as User:alice, alice or Group:shop; 'User:*' is everyone
     #[arg(long, value_parser = principal)]
     principal: Option<String>,
@@ -61,7 +61,7 @@ pub struct Selection {
 }
 
 impl Selection {
-    pub fn parsed(&self) -> acl::Selection {
+    pub(super) fn parsed(&self) -> acl::Selection {
         acl::Selection {
             principal: self.principal.clone(),
             resources: self.resources.all().into_iter().map(|(kind, name)| (kind, name.to_owned())).collect(),

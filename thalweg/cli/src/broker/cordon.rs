@@ -7,7 +7,7 @@ use thalweg_client::admin::placement::Order;
 use super::OneBroker;
 use crate::shared::output::note;
 
-pub async fn run(broker: OneBroker, cordoned: bool) -> Result<(), Failure> {
+pub(super) async fn run(broker: OneBroker, cordoned: bool) -> Result<(), Failure> {
     let admin = broker.connection.open().await?.admin();
     check_registered(&admin.placement().await?, broker.id)?;
     admin.order(&Order::Mark { broker: broker.id, cordoned: Some(cordoned), draining: None }).await?;

@@ -15,7 +15,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, print_line, print_reports};
 
 #[derive(Debug, Args)]
-pub struct Describe {
+pub(crate) struct Describe {
     #[arg(required = true, value_name = "BROKER")]
     ids: Vec<i32>,
     /// Show every setting, not only those that differ from the default (as --format wide does)
@@ -28,7 +28,7 @@ pub struct Describe {
 }
 
 impl Describe {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let admin = client.admin();
         let cluster = admin.cluster().await?;

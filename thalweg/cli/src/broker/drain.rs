@@ -14,7 +14,7 @@ use crate::shared::output::{note, with_notes};
 use crate::shared::watch_plan::{LineOptions, follow, line};
 
 #[derive(Debug, Args)]
-pub struct Drain {
+pub(crate) struct Drain {
     #[arg(value_name = "BROKER")]
     id: i32,
     /// Return as soon as the moves have started
@@ -25,7 +25,7 @@ pub struct Drain {
 }
 
 impl Drain {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let moves = with_notes(async |notes| drain::start(&admin, self.id, notes).await).await?;
         if !moves.steps.is_empty() {

@@ -16,7 +16,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, note, print_reports, with_notes};
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
@@ -24,7 +24,7 @@ pub struct List {
 }
 
 impl List {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let cluster = admin.cluster().await?;
         let placement = match admin.placement().await {

@@ -17,7 +17,7 @@ use self::strays::Strays;
 use crate::shared::connection::Connection;
 
 #[derive(Debug, Subcommand)]
-pub enum BrokerCommand {
+pub(crate) enum BrokerCommand {
     /// List brokers with their replica counts, sizes and states
     List(list::List),
     /// Show a broker's partitions, disks and configuration
@@ -38,7 +38,7 @@ pub enum BrokerCommand {
     Strays(Strays),
 }
 
-pub async fn run(command: BrokerCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: BrokerCommand) -> Result<(), Failure> {
     match command {
         BrokerCommand::List(verb) => verb.run().await,
         BrokerCommand::Describe(verb) => verb.run().await,
@@ -54,7 +54,7 @@ pub async fn run(command: BrokerCommand) -> Result<(), Failure> {
 
 /// The arguments of the verbs that take only a broker id.
 #[derive(Debug, Args)]
-pub struct OneBroker {
+pub(crate) struct OneBroker {
     #[arg(value_name = "BROKER")]
     id: i32,
     #[command(flatten)]

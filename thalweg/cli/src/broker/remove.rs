@@ -10,14 +10,14 @@ use crate::shared::confirm::Confirm;
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
-pub struct Remove {
+pub(crate) struct Remove {
     #[command(flatten)]
     confirm: Confirm,
     #[command(flatten)]
     broker: OneBroker,
 }
 
-pub async fn run(Remove { confirm, broker }: Remove) -> Result<(), Failure> {
+pub(super) async fn run(Remove { confirm, broker }: Remove) -> Result<(), Failure> {
     let admin = broker.connection.open().await?.admin();
     check_registered(&admin.placement().await?, broker.id)?;
     confirm

@@ -16,7 +16,7 @@ use crate::shared::output::{Output, note, print_value};
 #[command(after_help = "The exit code is 0 if other brokers can lead its partitions, acks=all still succeeds, and\n\
                         the coordinators keep their majority. It is 1 if that does not hold yet, and 5 if waiting cannot\n\
                         help: a topic has too few replicas, the node runs one of fewer than three voters, or access is denied.")]
-pub struct SafeToRestart {
+pub(crate) struct SafeToRestart {
     /// The broker's id, or its HOST or HOST:PORT as `broker list` shows it
     #[arg(value_name = "BROKER")]
     broker: String,
@@ -29,7 +29,7 @@ pub struct SafeToRestart {
 }
 
 impl SafeToRestart {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         // A loop would repeat a wrong password for ever.
         self.check().await.map_err(|failure| match failure.error_code() {
             Some(code) if is_denial(code) => Failure::never(failure.message()).with_error_code(code),

@@ -16,7 +16,7 @@ use crate::shared::output::{Output, Table, note, print_value};
 #[derive(Debug, Args)]
 #[command(after_help = "A broker sets a log aside when the coordinators do not know its topic, as after a restore,\n\
                         or when another copy replaces it. It never deletes such a log by itself.")]
-pub struct Strays {
+pub(crate) struct Strays {
     #[arg(value_name = "BROKER")]
     id: i32,
     /// Permanently delete these, by the names in the list
@@ -31,7 +31,7 @@ pub struct Strays {
 }
 
 impl Strays {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let (id, admin) = (live_broker(&client, NodeId(self.id))?, client.admin());
         let unsupported = || Failure::failed(format!("broker {id} is not Thalweg, or too old to list stray logs"));

@@ -15,7 +15,7 @@ use crate::shared::connection::coordinators::{Connect, Coordinators, with_timeou
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
-pub struct AcceptClocks {
+pub(crate) struct AcceptClocks {
     #[command(flatten)]
     confirm: Confirm,
     #[command(flatten)]
@@ -23,7 +23,7 @@ pub struct AcceptClocks {
 }
 
 impl AcceptClocks {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let coordinators = self.connect.find().await?;
         let doubts = accept(&coordinators, &[]).await?;
         if doubts.is_empty() {

@@ -20,7 +20,7 @@ use crate::shared::output;
 use crate::shared::stopped_node::summary;
 
 #[derive(Debug, Args)]
-pub struct Backup {
+pub(crate) struct Backup {
     /// The file to write, or - for standard output; an existing one is replaced only after confirmation
     file: PathBuf,
     #[command(flatten)]
@@ -30,7 +30,7 @@ pub struct Backup {
 }
 
 impl Backup {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let name = file_argument::output_name(&self.file);
         let is_piped = file_argument::is_dash(&self.file);
         file_argument::check_binary_output(&self.file).map_err(|cause| Failure::usage(cause.to_string()))?;

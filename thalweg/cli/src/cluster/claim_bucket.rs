@@ -16,7 +16,7 @@ use crate::shared::connection::coordinators::Connect;
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
-pub struct ClaimBucket {
+pub(crate) struct ClaimBucket {
     /// The bucket's URL. The command needs the same credentials for it as a broker
     url: String,
     #[command(flatten)]
@@ -26,7 +26,7 @@ pub struct ClaimBucket {
 }
 
 impl ClaimBucket {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let store = Bucket::open_new(&self.url).map_err(|cause| Failure::usage(cause.to_string()))?;
         let metadata = Registries::from_backup(&self.connect.find().await?.call(download).await?[..])?;
         let BucketRecord { owner, recovery_index, is_read_only } = bucket::record(&metadata);

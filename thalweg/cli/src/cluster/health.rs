@@ -9,7 +9,7 @@ use crate::shared::output::{Output, Table, print_report};
 
 #[derive(Debug, Args)]
 #[command(after_help = "The exit code is 1 if some client cannot write or read, or if a failure has left no spare.")]
-pub struct Health {
+pub(crate) struct Health {
     /// Exit 1 for every failed check, such as a dead broker that the cluster can do without
     #[arg(long)]
     strict: bool,
@@ -20,7 +20,7 @@ pub struct Health {
 }
 
 impl Health {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let mut found = examine(&admin, &self.connection.commands()).await?;
         if self.strict {

@@ -10,7 +10,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, print_line, print_value};
 
 #[derive(Debug, Args)]
-pub struct Info {
+pub(crate) struct Info {
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
@@ -18,7 +18,7 @@ pub struct Info {
 }
 
 impl Info {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let mut gaps = Gaps::patient();
         let group_count = gaps.groups(&admin).await?.len();

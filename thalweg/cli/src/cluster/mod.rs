@@ -17,7 +17,7 @@ use thalweg_admin::failure::Failure;
 use self::health::Health;
 
 #[derive(Debug, Subcommand)]
-pub enum ClusterCommand {
+pub(crate) enum ClusterCommand {
     /// Show the cluster's id, brokers and counts
     Info(info::Info),
     /// Check partitions, brokers, disks and coordinators; exit code 1 if a check fails
@@ -43,7 +43,7 @@ pub enum ClusterCommand {
     Upgrade(upgrade::UpgradeCommand),
 }
 
-pub async fn run(command: ClusterCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: ClusterCommand) -> Result<(), Failure> {
     match command {
         ClusterCommand::Info(verb) => verb.run().await,
         ClusterCommand::Health(verb) => verb.run().await,

@@ -17,7 +17,7 @@ use crate::shared::output::note;
 #[derive(Debug, Args)]
 #[command(after_help = "Only for a cluster of `thalweg dev`. Restart other nodes with their service manager; see\n\
                         `thalweg broker safe-to-restart --help`.")]
-pub struct Restart {
+pub(crate) struct Restart {
     /// Restart each node only when that causes no outage
     #[arg(long, required = true)]
     rolling: bool,
@@ -34,7 +34,7 @@ pub struct Restart {
 }
 
 impl Restart {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let nodes = dev_control::nodes(&self.data_dir);
         if nodes.is_empty() {

@@ -10,7 +10,7 @@ use crate::shared::connection::coordinators::{Connect, check_error, with_timeout
 use crate::shared::output;
 
 #[derive(Debug, Args)]
-pub struct Add {
+pub(crate) struct Add {
     /// id@host:port, such as 4@d.example:9093
     coordinator: CoordinatorPeer,
     #[command(flatten)]
@@ -18,7 +18,7 @@ pub struct Add {
 }
 
 impl Add {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let CoordinatorPeer { id, address } = self.coordinator;
         let add = |channel| {
             let request = AddCoordinatorRequest { id, address: address.clone() };

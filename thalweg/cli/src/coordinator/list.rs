@@ -12,7 +12,7 @@ use crate::shared::connection::coordinators::{Connect, with_timeout};
 use crate::shared::output::{self, Output, Table};
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
@@ -20,7 +20,7 @@ pub struct List {
 }
 
 impl List {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let describe = |channel| async move {
             AdminClient::new(channel).describe_coordinators(with_timeout(DescribeCoordinatorsRequest {})).await
         };

@@ -10,7 +10,7 @@ use clap::Subcommand;
 use thalweg_admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
-pub enum CoordinatorCommand {
+pub(crate) enum CoordinatorCommand {
     /// List the coordinators with their roles, and whether each is in sync
     List(list::List),
     /// Add a running coordinator to the quorum, or change a member's address
@@ -23,7 +23,7 @@ pub enum CoordinatorCommand {
     Recover(Box<recover::Recover>),
 }
 
-pub async fn run(command: CoordinatorCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: CoordinatorCommand) -> Result<(), Failure> {
     match command {
         CoordinatorCommand::List(verb) => verb.run().await,
         CoordinatorCommand::Add(verb) => verb.run().await,

@@ -6,13 +6,13 @@ use thalweg_admin::failure::Failure;
 use crate::shared::stopped_node::{StoppedNode, Target};
 
 #[derive(Debug, Args)]
-pub struct Recover {
+pub(crate) struct Recover {
     #[command(flatten)]
     target: Target,
 }
 
 impl Recover {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let config = self.target.config()?;
         if !config.data_dir.is_dir() {
             return Err(Failure::not_found(format!("there is no data directory {}", config.data_dir.display())));

@@ -11,7 +11,7 @@ use crate::shared::connection::coordinators::{Connect, check_error, with_timeout
 use crate::shared::output;
 
 #[derive(Debug, Args)]
-pub struct Remove {
+pub(crate) struct Remove {
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     id: u64,
     #[command(flatten)]
@@ -21,7 +21,7 @@ pub struct Remove {
 }
 
 impl Remove {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let id = self.id;
         let coordinators = self.connect.find().await?;
         let describe = |channel| async move {

@@ -9,7 +9,7 @@ use crate::shared::connection::coordinators::{Connect, check_error, with_timeout
 use crate::shared::output;
 
 #[derive(Debug, Args)]
-pub struct Transfer {
+pub(crate) struct Transfer {
     /// The new leader [default: the most up-to-date voter]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     id: Option<u64>,
@@ -18,7 +18,7 @@ pub struct Transfer {
 }
 
 impl Transfer {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let to = self.id.unwrap_or(0);
         let transfer = |channel| async move {
             AdminClient::new(channel).transfer_leader(with_timeout(TransferLeaderRequest { to })).await

@@ -20,7 +20,7 @@ use crate::shared::output::note;
     after_help = "The file is JSON. It has the names of hosts, topics, groups and clients; read it before you share it.\n\
                         The exit code is 0 also if parts are missing, and 4 if no node responds."
 )]
-pub struct WriteBundle {
+pub(crate) struct WriteBundle {
     /// A new file, or - for standard output [default: thalweg-debug-TIME.json]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -28,7 +28,7 @@ pub struct WriteBundle {
 }
 
 impl WriteBundle {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let default = || format!("thalweg-debug-{}.json", time::format(time::now()).replace([':', '-'], "")).into();
         let path = self.file.clone().unwrap_or_else(default);
         let name = file_argument::output_name(&path);

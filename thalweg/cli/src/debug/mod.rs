@@ -6,12 +6,12 @@ use clap::Subcommand;
 use thalweg_admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
-pub enum DebugCommand {
+pub(crate) enum DebugCommand {
     /// Write health, configuration, metrics and recent log entries to one file, without secrets or records
     Bundle(bundle::WriteBundle),
 }
 
-pub async fn run(command: DebugCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: DebugCommand) -> Result<(), Failure> {
     match command {
         DebugCommand::Bundle(verb) => verb.run().await,
     }

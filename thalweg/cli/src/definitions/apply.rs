@@ -26,7 +26,7 @@ struct Input {
 }
 
 #[derive(Debug, Args)]
-pub struct Preview {
+pub(crate) struct Preview {
     #[command(flatten)]
     input: Input,
     /// Exit with 1 if there is a difference
@@ -35,7 +35,7 @@ pub struct Preview {
 }
 
 #[derive(Debug, Args)]
-pub struct Apply {
+pub(crate) struct Apply {
     #[command(flatten)]
     input: Input,
     /// Set the password of this user although it exists; may be repeated
@@ -46,7 +46,7 @@ pub struct Apply {
 }
 
 impl Preview {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let wanted = definitions::read(&self.input.paths)?;
         let client = self.input.connection.open().await?;
         let options = Options { prunes: self.input.prune, is_preview: true, ..Options::default() };
@@ -62,7 +62,7 @@ impl Preview {
 }
 
 impl Apply {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let wanted = definitions::read(&self.input.paths)?;
         let client = self.input.connection.open().await?;
         let options = Options { prunes: self.input.prune, new_passwords: self.set_password, is_preview: false };

@@ -8,13 +8,13 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Format, print_value, with_notes};
 
 #[derive(Debug, Args)]
-pub struct Export {
+pub(crate) struct Export {
     #[command(flatten)]
     connection: Connection,
 }
 
 impl Export {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         print_value(Format::Yaml, &with_notes(async |notes| definitions::export(&client, notes).await).await?)
     }

@@ -7,7 +7,7 @@ use clap::Subcommand;
 use thalweg_admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
-pub enum DefinitionsCommand {
+pub(crate) enum DefinitionsCommand {
     /// Print what the cluster has, as a file for `apply`
     Export(export::Export),
     /// Show how the cluster differs from the files, and what applying them would lose
@@ -16,7 +16,7 @@ pub enum DefinitionsCommand {
     Apply(apply::Apply),
 }
 
-pub async fn run(command: DefinitionsCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: DefinitionsCommand) -> Result<(), Failure> {
     match command {
         DefinitionsCommand::Export(verb) => verb.run().await,
         DefinitionsCommand::Plan(verb) => verb.run().await,

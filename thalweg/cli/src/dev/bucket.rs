@@ -14,7 +14,7 @@ use super::DevArguments;
 ///
 /// # Errors
 /// The path cannot name a directory.
-pub fn prepare(mut arguments: DevArguments) -> Result<DevArguments> {
+pub(super) fn prepare(mut arguments: DevArguments) -> Result<DevArguments> {
     if let Some(bucket) = &arguments.bucket {
         let url = format!("{BUCKET_URL_KEY}={}", url(bucket)?);
         arguments.set.splice(..0, [url].into_iter().chain(PROPERTIES.map(str::to_owned)));

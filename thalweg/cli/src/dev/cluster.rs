@@ -46,7 +46,7 @@ enum News {
 ///
 /// # Errors
 /// What keeps the cluster from starting, with the way out.
-pub fn run(arguments: &DevArguments, started: Instant) -> Result<()> {
+pub(super) fn run(arguments: &DevArguments, started: Instant) -> Result<()> {
     let places = places(arguments)?;
     thalweg_node::config::property_pairs(&arguments.set)?;
     check_free(&places)?;
@@ -76,7 +76,7 @@ pub fn run(arguments: &DevArguments, started: Instant) -> Result<()> {
 ///
 /// # Errors
 /// The directory holds the data of several nodes.
-pub fn refuse_data_of_several(data_dir: &Path) -> Result<()> {
+pub(super) fn refuse_data_of_several(data_dir: &Path) -> Result<()> {
     if data_dir.join("1").join(CONFIG_FILE).exists() {
         bail!(
             "{} holds the data of several nodes; give their number again with -n, or choose another --data-dir",

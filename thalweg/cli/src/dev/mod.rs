@@ -19,11 +19,11 @@ use thalweg_node::process::parent::StopWith;
 use thalweg_node::process::{logging, stdio};
 use thalweg_node::startup::{self, Node};
 
-pub use self::secure::confirm_conversion;
+pub(crate) use self::secure::confirm_conversion;
 use crate::shared::confirm::Confirm;
 
 #[derive(Clone, clap::Args)]
-pub struct DevArguments {
+pub(crate) struct DevArguments {
     /// Number of nodes; each is a process with its data in DATA_DIR/N
     #[arg(short = 'n', long, env = "THALWEG_NODES", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
@@ -101,7 +101,7 @@ impl DevArguments {
 ///
 /// # Errors
 /// What keeps the node from starting, with the way out.
-pub fn run(arguments: &DevArguments, ignored_variables: Option<String>) -> Result<()> {
+pub(crate) fn run(arguments: &DevArguments, ignored_variables: Option<String>) -> Result<()> {
     if let Some(warning) = ignored_variables {
         stdio::pass_on(&format!("warning: {warning}"));
     }

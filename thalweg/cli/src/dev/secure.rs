@@ -16,7 +16,7 @@ use crate::shared::security_dir::{PASSWORD, SecurityDir};
 ///
 /// # Errors
 /// The user did not agree.
-pub fn confirm_conversion(arguments: &DevArguments) -> Result<(), Failure> {
+pub(crate) fn confirm_conversion(arguments: &DevArguments) -> Result<(), Failure> {
     let data = &arguments.data_dir;
     let has_data = [data.clone(), data.join("1")].iter().any(|node| node.join("coordinator").exists());
     if !arguments.secure || !has_data || directory(arguments).is_ok_and(|dir| dir.has(PASSWORD)) {
@@ -34,7 +34,7 @@ pub fn confirm_conversion(arguments: &DevArguments) -> Result<(), Failure> {
 ///
 /// # Errors
 /// The files cannot be written, or the flag is missing for data that was secured.
-pub fn prepare(arguments: &DevArguments) -> Result<DevArguments> {
+pub(super) fn prepare(arguments: &DevArguments) -> Result<DevArguments> {
     let (dir, mut arguments) = (directory(arguments)?, arguments.clone());
     if !arguments.secure {
         if dir.has(PASSWORD) {
@@ -51,7 +51,7 @@ pub fn prepare(arguments: &DevArguments) -> Result<DevArguments> {
 }
 
 /// Writes the clients' files and the profile, and returns the banner. It shows no password, because it often ends up in a log.
-pub fn announce(
+pub(super) fn announce(
     arguments: &DevArguments,
     headline: &str,
     kafka: &[SocketAddr],
@@ -129,5 +129,5 @@ fn directory(arguments: &DevArguments) -> Result<SecurityDir> {
     SecurityDir::at(&arguments.data_dir.join("security"))
 }
 
-pub const LISTENER: &str = "SASL_SSL";
+pub(super) const LISTENER: &str = "SASL_SSL";
 const PROFILE: &str = "dev-secure";

@@ -9,7 +9,7 @@ use crate::shared::output::{Output, Table, note, print_line, print_report};
 
 #[derive(Debug, Args)]
 #[command(after_help = "The exit code is 0 if every advertised address is reachable from this machine.")]
-pub struct Listeners {
+pub(super) struct Listeners {
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
@@ -17,7 +17,7 @@ pub struct Listeners {
 }
 
 impl Listeners {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let findings = Reachability::test(&client).await?;
         if self.output.format.is_data() {

@@ -15,7 +15,7 @@ use crate::shared::output::{Output, Table, note, print_report};
 #[derive(Debug, Args)]
 #[command(after_help = "Connects to every broker at its advertised address. The exit code is 0 if no check fails.")]
 #[command(args_conflicts_with_subcommands = true)]
-pub struct Doctor {
+pub(crate) struct Doctor {
     #[command(subcommand)]
     about: Option<About>,
     #[command(flatten)]
@@ -32,7 +32,7 @@ enum About {
 }
 
 impl Doctor {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         if let Some(About::Listeners(verb)) = self.about {
             return verb.run().await;
         }

@@ -26,7 +26,7 @@ use crate::shared::output::note;
 use crate::shared::registry::RegistryOptions;
 
 #[derive(Debug, Args)]
-pub struct DecodeOptions {
+pub(super) struct DecodeOptions {
     /// Decode keys and values with their schemas: typed columns in Parquet, objects in JSON
     #[arg(long)]
     pub decode: bool,
@@ -44,33 +44,33 @@ pub struct DecodeOptions {
 }
 
 /// What all partitions of a decoded export share.
-pub struct Decoding {
+pub(super) struct Decoding {
     pub resolver: Resolver,
     /// Empty for JSON.
     pub columns: BTreeMap<TopicName, FileColumns>,
 }
 
 /// The Parquet columns of one topic.
-pub struct Layouts {
+pub(super) struct Layouts {
     /// Keys without a subject stay bytes.
     pub key: Option<Typed>,
     pub value: Typed,
 }
 
 /// The typed columns of keys or values.
-pub struct Typed {
+pub(super) struct Typed {
     pub layout: Arc<Layout>,
     /// See [`Subject::json_schemas`].
     pub json_schemas: Vec<(i32, Arc<Schema>)>,
 }
 
 /// The schemas of a topic's keys and values.
-pub struct Subjects {
+pub(super) struct Subjects {
     pub key: Option<Subject>,
     pub value: Option<Subject>,
 }
 
-pub struct Subject {
+pub(super) struct Subject {
     pub choice: Choice,
     /// Whether an option names it.
     pub is_given: bool,
@@ -99,7 +99,7 @@ struct Example {
 
 impl DecodeOptions {
     /// Refuses options that would have no effect.
-    pub fn check(&self, format: Format) -> Result<(), Failure> {
+    pub(super) fn check(&self, format: Format) -> Result<(), Failure> {
         if self.registry.is_given() && !self.decode {
             return Err(Failure::usage("the options of a schema registry need --decode"));
         }
@@ -112,7 +112,7 @@ impl DecodeOptions {
     }
 
     /// The ranges of `tasks` have their ends already, so the subjects hold the versions of all their records.
-    pub async fn open(
+    pub(super) async fn open(
         &self,
         connection: &Connection,
         client: &Client,
@@ -144,12 +144,12 @@ impl DecodeOptions {
     }
 
     /// `None` without `--decode`.
-    pub async fn resolver(&self, connection: &Connection) -> Result<Option<Resolver>, Failure> {
+    pub(super) async fn resolver(&self, connection: &Connection) -> Result<Option<Resolver>, Failure> {
         Ok(if self.decode { Some(Resolver::new(self.registry.open(connection).await?)) } else { None })
     }
 
     /// For a table with this [`table_columns::PROPERTY`]. They hold the versions of all records written before the call.
-    pub async fn subjects(
+    pub(super) async fn subjects(
         &self,
         resolver: &Resolver,
         topic: &TopicName,
@@ -175,7 +175,7 @@ impl DecodeOptions {
 
 impl Subjects {
     /// Tells the user where the columns come from.
-    pub fn describe(&self, topic: &TopicName, layouts: &Layouts) {
+    pub(super) fn describe(&self, topic: &TopicName, layouts: &Layouts) {
         if self.key.is_some() && layouts.key.is_none() {
             note(&format!("{topic}: the keys have a subject, but stay bytes as in the earlier rows"));
         }
@@ -324,7 +324,7 @@ async fn first_records(client: &Client, tasks: &[(&TopicPartition, &Task)]) -> R
     Ok(Vec::new())
 }
 
-pub const SAMPLES_MAX: usize = 100;
+pub(super) const SAMPLES_MAX: usize = 100;
 /// A record that fits none is parsed once for each.
 const JSON_SCHEMAS_MAX: usize = 10;
 /// Of all versions of a subject together.

@@ -16,12 +16,12 @@ use tokio::task::block_in_place;
 use super::Format;
 use super::files::{Covered, Folder, Unfinished, covered_by, finished_name, last_names};
 
-pub enum Destination {
+pub(super) enum Destination {
     Folder(Folder),
     Bucket(Uploads),
 }
 
-pub struct Uploads {
+pub(super) struct Uploads {
     bucket: Bucket,
     url: String,
     /// The keys that existed when the export began, with the sizes of their objects.
@@ -31,13 +31,13 @@ pub struct Uploads {
 }
 
 /// A file of an earlier run.
-pub struct Finished {
+pub(super) struct Finished {
     pub key: String,
     pub bytes: u64,
 }
 
 /// A file that is being written. Dropped: removed.
-pub enum Pending<'a> {
+pub(super) enum Pending<'a> {
     InFolder(&'a Folder, Unfinished),
     /// A temporary file without a name.
     ForBucket(&'a Uploads, File),
@@ -45,7 +45,7 @@ pub enum Pending<'a> {
 
 impl Destination {
     /// `dir` is a path or a bucket's URL.
-    pub async fn open(dir: &Path, file_bytes_max: u64) -> Result<Destination, Failure> {
+    pub(super) async fn open(dir: &Path, file_bytes_max: u64) -> Result<Destination, Failure> {
         let Some(url) = dir.to_str().filter(|dir| dir.contains("://")) else {
             let folder = Folder::open(dir).map_err(|error| Failure::failed(format!("{}: {error}", dir.display())))?;
             return Ok(Destination::Folder(folder));
@@ -57,7 +57,7 @@ impl Destination {
     }
 
     /// The name that is stored with the group. A URL's parameters may change between runs.
-    pub fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         match self {
             Destination::Folder(folder) => folder.path().to_string_lossy().into_owned(),
             Destination::Bucket(uploads) => {
@@ -67,7 +67,7 @@ impl Destination {
     }
 
     /// The path or URL of a finished file.
-    pub fn name_of(&self, tp: &TopicPartition, covered: Covered, format: Format) -> String {
+    pub(super) fn name_of(&self, tp: &TopicPartition, covered: Covered, format: Format) -> String {
         match self {
             Destination::Folder(folder) => folder.path_of(tp, covered, format).display().to_string(),
             Destination::Bucket(_) => format!("{}/{}", self.name(), finished_name(tp, covered, format)),
@@ -75,7 +75,7 @@ impl Destination {
     }
 
     /// The files that earlier exports finished, in any order.
-    pub fn finished(&self, tp: &TopicPartition, format: Format) -> io::Result<Vec<Covered>> {
+    pub(super) fn finished(&self, tp: &TopicPartition, format: Format) -> io::Result<Vec<Covered>> {
         match self {
             Destination::Folder(folder) => folder.finished(tp, format),
             Destination::Bucket(uploads) => {
@@ -85,7 +85,7 @@ impl Destination {
     }
 
     /// One for each partition of the topic that has any.
-    pub fn last_parquet_files(&self, topic: &TopicName) -> io::Result<Vec<Finished>> {
+    pub(super) fn last_parquet_files(&self, topic: &TopicName) -> io::Result<Vec<Finished>> {
         match self {
             Destination::Folder(folder) => {
                 let mut names = Vec::new();
@@ -103,7 +103,7 @@ impl Destination {
     }
 
     /// A part of a finished file. `None` if the bucket refuses, as it does with keys that may only list and write.
-    pub async fn read(&self, name: &str, range: Range<u64>) -> Result<Option<Vec<u8>>, String> {
+    pub(super) async fn read(&self, name: &str, range: Range<u64>) -> Result<Option<Vec<u8>>, String> {
         match self {
             Destination::Folder(folder) => {
                 let mut bytes = vec![0; (range.end - range.start) as usize];
@@ -120,13 +120,13 @@ impl Destination {
     }
 
     /// Removes what killed exports left half written, and makes the names of their finished files durable.
-    pub fn recover(&self, partitions: &BTreeSet<TopicPartition>) -> io::Result<()> {
+    pub(super) fn recover(&self, partitions: &BTreeSet<TopicPartition>) -> io::Result<()> {
         let Destination::Folder(folder) = self else { return Ok(()) };
         partitions.iter().try_for_each(|tp| folder.remove_unfinished(tp))?;
         folder.sync()
     }
 
-    pub fn create(&self, tp: &TopicPartition) -> io::Result<(File, Pending<'_>)> {
+    pub(super) fn create(&self, tp: &TopicPartition) -> io::Result<(File, Pending<'_>)> {
         match self {
             Destination::Folder(folder) => {
                 folder.create(tp).map(|(file, unfinished)| (file, Pending::InFolder(folder, unfinished)))
@@ -139,7 +139,11 @@ impl Destination {
     }
 
     /// A bucket has no lock, so a second export or the late upload of a killed one can repeat records.
-    pub async fn check_overlaps(&self, partitions: &BTreeSet<TopicPartition>, format: Format) -> Result<(), Failure> {
+    pub(super) async fn check_overlaps(
+        &self,
+        partitions: &BTreeSet<TopicPartition>,
+        format: Format,
+    ) -> Result<(), Failure> {
         let Destination::Bucket(uploads) = self else { return Ok(()) };
         let keys = keys(&uploads.bucket).await?;
         for tp in partitions {
@@ -160,7 +164,7 @@ impl Destination {
 
 impl Pending<'_> {
     /// Gives the complete file its name. It is durable on success.
-    pub async fn finish(self, tp: &TopicPartition, covered: Covered, format: Format) -> Result<(), Failure> {
+    pub(super) async fn finish(self, tp: &TopicPartition, covered: Covered, format: Format) -> Result<(), Failure> {
         match self {
             Pending::InFolder(folder, unfinished) => {
                 Ok(block_in_place(|| folder.finish(unfinished, &folder.path_of(tp, covered, format)))?)
@@ -176,7 +180,7 @@ impl Pending<'_> {
     }
 }
 
-pub fn check_upload_size(file_bytes_max: u64) -> Result<(), Failure> {
+pub(super) fn check_upload_size(file_bytes_max: u64) -> Result<(), Failure> {
     if file_bytes_max > UPLOAD_BYTES_MAX {
         return Err(Failure::usage("--max-file-bytes is at most 2GiB for a bucket"));
     }

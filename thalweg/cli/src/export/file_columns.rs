@@ -17,7 +17,7 @@ use crate::shared::output::note;
 use crate::shared::record_format::PARQUET_SCHEMA;
 
 /// The columns of one topic's files in this run.
-pub struct FileColumns {
+pub(super) struct FileColumns {
     pub layouts: Layouts,
     pub file_schema: TypePtr,
     pub legend: String,
@@ -26,13 +26,13 @@ pub struct FileColumns {
 
 /// The key and value columns of a topic's earlier files.
 #[derive(Default)]
-pub struct Earlier {
+pub(super) struct Earlier {
     slots: Vec<Slot>,
     pub legend: Legend,
 }
 
 impl Earlier {
-    pub async fn read(destination: &Destination, topic: &TopicName) -> Result<Earlier, Failure> {
+    pub(super) async fn read(destination: &Destination, topic: &TopicName) -> Result<Earlier, Failure> {
         let (mut all, mut refused_count) = (Earlier::default(), 0usize);
         for files in destination.last_parquet_files(topic)?.chunks(PARALLEL_READS) {
             let reads: Vec<_> = files.iter().map(|file| Earlier::of_file(destination, file)).collect();
@@ -56,11 +56,11 @@ impl Earlier {
         Ok(all)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 
-    pub fn continued(mut self, subjects: &Subjects) -> Result<FileColumns, Failure> {
+    pub(super) fn continued(mut self, subjects: &Subjects) -> Result<FileColumns, Failure> {
         let Continued { mut slots, layouts, findings } = Continued::new(&self.slots, Some(subjects), Target::Files);
         if let Some(conflict) = findings.conflicts.first() {
             return Err(Failure::failed(format!(

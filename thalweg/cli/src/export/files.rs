@@ -13,14 +13,14 @@ use super::Format;
 
 /// The offsets that a file answers for, both inclusive. Some may have no record: compaction and transactions leave gaps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Covered {
+pub(super) struct Covered {
     pub first: Offset,
     pub last: Offset,
 }
 
 /// The folder of an export. While it is open no other export writes there.
 #[derive(Debug)]
-pub struct Folder {
+pub(super) struct Folder {
     path: PathBuf,
     /// Locked.
     handle: File,
@@ -28,7 +28,7 @@ pub struct Folder {
 
 /// A file that is being written under a name of its own. Dropped: removed.
 #[derive(Debug)]
-pub struct Unfinished {
+pub(super) struct Unfinished {
     path: PathBuf,
     is_finished: bool,
 }
@@ -38,7 +38,7 @@ impl Folder {
     ///
     /// # Errors
     /// Another export writes there, or the system's.
-    pub fn open(path: &Path) -> io::Result<Folder> {
+    pub(super) fn open(path: &Path) -> io::Result<Folder> {
         make_durable(path)?;
         // Two names of one folder are one folder: the name is stored with the group.
         let path = path.canonicalize()?;
@@ -52,7 +52,7 @@ impl Folder {
         Ok(Folder { path, handle })
     }
 
-    pub fn path(&self) -> &Path {
+    pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
@@ -60,7 +60,7 @@ impl Folder {
     ///
     /// # Errors
     /// The system's.
-    pub fn finished(&self, tp: &TopicPartition, format: Format) -> io::Result<Vec<Covered>> {
+    pub(super) fn finished(&self, tp: &TopicPartition, format: Format) -> io::Result<Vec<Covered>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.path)? {
             let name = entry?.file_name();
@@ -73,7 +73,7 @@ impl Folder {
     ///
     /// # Errors
     /// The system's.
-    pub fn remove_unfinished(&self, tp: &TopicPartition) -> io::Result<()> {
+    pub(super) fn remove_unfinished(&self, tp: &TopicPartition) -> io::Result<()> {
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
             if entry.file_name().to_str().is_some_and(|name| name == unfinished_name(tp)) {
@@ -87,7 +87,7 @@ impl Folder {
     ///
     /// # Errors
     /// The system's.
-    pub fn create(&self, tp: &TopicPartition) -> io::Result<(File, Unfinished)> {
+    pub(super) fn create(&self, tp: &TopicPartition) -> io::Result<(File, Unfinished)> {
         let path = self.path.join(unfinished_name(tp));
         let file = File::create(&path)?;
         Ok((file, Unfinished { path, is_finished: false }))
@@ -97,7 +97,7 @@ impl Folder {
     ///
     /// # Errors
     /// The system's. The name may be there then, and may be gone after a power cut.
-    pub fn finish(&self, mut unfinished: Unfinished, path: &Path) -> io::Result<()> {
+    pub(super) fn finish(&self, mut unfinished: Unfinished, path: &Path) -> io::Result<()> {
         fs::rename(&unfinished.path, path)?;
         unfinished.is_finished = true;
         self.sync()
@@ -107,12 +107,12 @@ impl Folder {
     ///
     /// # Errors
     /// The system's.
-    pub fn sync(&self) -> io::Result<()> {
+    pub(super) fn sync(&self) -> io::Result<()> {
         self.handle.sync_all()
     }
 
     /// The finished file's path.
-    pub fn path_of(&self, tp: &TopicPartition, covered: Covered, format: Format) -> PathBuf {
+    pub(super) fn path_of(&self, tp: &TopicPartition, covered: Covered, format: Format) -> PathBuf {
         self.path.join(finished_name(tp, covered, format))
     }
 }
@@ -127,13 +127,13 @@ impl Drop for Unfinished {
 }
 
 /// Names sort as offsets do.
-pub fn finished_name(tp: &TopicPartition, covered: Covered, format: Format) -> String {
+pub(super) fn finished_name(tp: &TopicPartition, covered: Covered, format: Format) -> String {
     let (first, last, ending) = (covered.first.0, covered.last.0, format.ending());
     format!("{}-{first:020}-{last:020}.{ending}", prefix(tp, OFFSETS_BYTES + ending.len()))
 }
 
 /// The offsets in a finished file's name; `None` if it is another partition's, or something else.
-pub fn covered_by(name: &str, tp: &TopicPartition, format: Format) -> Option<Covered> {
+pub(super) fn covered_by(name: &str, tp: &TopicPartition, format: Format) -> Option<Covered> {
     let stem = name.strip_suffix(format.ending())?.strip_suffix('.')?;
     let offsets = stem.strip_prefix(&prefix(tp, OFFSETS_BYTES + format.ending().len()))?.strip_prefix('-')?;
     let (first, last) = offsets.split_once('-')?;
@@ -146,7 +146,7 @@ pub fn covered_by(name: &str, tp: &TopicPartition, format: Format) -> Option<Cov
 }
 
 /// Of `names`, the finished file with the highest offsets in each partition of the topic.
-pub fn last_names(mut names: Vec<String>, topic: &TopicName, format: Format) -> Vec<String> {
+pub(super) fn last_names(mut names: Vec<String>, topic: &TopicName, format: Format) -> Vec<String> {
     names.sort_unstable();
     let mut last = BTreeMap::new();
     for name in names {

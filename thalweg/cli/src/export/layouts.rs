@@ -11,7 +11,7 @@ use super::decoding::{Layouts, Subject, Subjects, Typed};
 
 /// What the types of the columns do not tell. It is stored as JSON in a file's footer or a table's properties.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Legend {
+pub(super) struct Legend {
     /// Counts the runs that wrote files to a directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<u64>,
@@ -23,13 +23,13 @@ pub struct Legend {
 
 /// Where the columns of keys or values come from.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Choice {
+pub(super) struct Choice {
     pub subject: String,
     pub message: Option<String>,
 }
 
 /// The columns of new files.
-pub struct Continued {
+pub(super) struct Continued {
     /// Of the keys and then the values.
     pub slots: Vec<Slot>,
     /// `None` without subjects.
@@ -38,13 +38,13 @@ pub struct Continued {
 }
 
 impl Legend {
-    pub fn parse(text: Option<&str>) -> Result<Legend, String> {
+    pub(super) fn parse(text: Option<&str>) -> Result<Legend, String> {
         text.map_or_else(|| Ok(Legend::default()), serde_json::from_str)
             .map_err(|error| format!("its {LEGEND_KEY} is damaged, or from a later release: {error}"))
     }
 
     /// Gives `slots` their roles and origins.
-    pub fn explain(&self, slots: &mut [Slot]) {
+    pub(super) fn explain(&self, slots: &mut [Slot]) {
         for slot in slots {
             slot.visit(&mut |slot| {
                 let Some((role, origin)) = self.columns.get(&slot.id).cloned() else { return };
@@ -55,7 +55,7 @@ impl Legend {
     }
 
     /// The text that replaces this legend.
-    pub fn next(mut self, slots: &mut [Slot], subjects: Option<&Subjects>) -> String {
+    pub(super) fn next(mut self, slots: &mut [Slot], subjects: Option<&Subjects>) -> String {
         self.key = subjects.and_then(|all| all.key.as_ref()).map(|subject| subject.choice.clone()).or(self.key);
         self.value = subjects.and_then(|all| all.value.as_ref()).map(|subject| subject.choice.clone()).or(self.value);
         self.columns.clear();
@@ -71,7 +71,7 @@ impl Legend {
 
 impl Continued {
     /// `stored` holds the top-level columns. `subjects` is `None` without `--decode`.
-    pub fn new(stored: &[Slot], subjects: Option<&Subjects>, target: Target) -> Continued {
+    pub(super) fn new(stored: &[Slot], subjects: Option<&Subjects>, target: Target) -> Continued {
         let mut next = Continued { slots: Vec::new(), layouts: None, findings: Findings::default() };
         let Some(subjects) = subjects else {
             if is_typed(stored, "value") {
@@ -139,4 +139,4 @@ fn is_bytes(stored: &[Slot], name: &str) -> bool {
     !is_typed(stored, name) && stored.iter().any(|slot| slot.name == name && slot.form == Form::Leaf(Leaf::Bytes))
 }
 
-pub const LEGEND_KEY: &str = "thalweg.columns";
+pub(super) const LEGEND_KEY: &str = "thalweg.columns";

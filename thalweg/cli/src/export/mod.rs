@@ -58,7 +58,7 @@ use crate::shared::stop::Stop;
 #[command(after_help = "Repeat the command to resume an interrupted export, or to export the records written since\n\
                         the last one. Prints each finished file or snapshot. Skips records of open and aborted\n\
                         transactions.")]
-pub struct Export {
+pub(crate) struct Export {
     /// Topics, or topic:partition,partition
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<Selection>,
@@ -97,7 +97,7 @@ pub struct Export {
 
 /// How records are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Format {
+pub(crate) enum Format {
     /// One object a line, as `topic consume --json` prints them
     Json,
     /// Columns topic, partition, offset, timestamp, key, value, headers
@@ -106,7 +106,7 @@ pub enum Format {
 
 impl Format {
     /// What a file's name ends in, without the dot.
-    pub fn ending(self) -> &'static str {
+    pub(crate) fn ending(self) -> &'static str {
         match self {
             Format::Json => "ndjson",
             Format::Parquet => "parquet",
@@ -122,7 +122,7 @@ impl Format {
 }
 
 impl Export {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         self.decoding.check(self.format)?;
         if let Some(name) = &self.table.table {
             return table::run(&self, name).await;

@@ -17,10 +17,10 @@ use parquet::schema::types::{Type, TypePtr};
 use thalweg_schema::columns::stored::{Form, Slot, Target};
 use thalweg_schema::columns::{Chunk, Leaf, Values};
 
-pub type GroupWriter<'a> = SerializedRowGroupWriter<'a, BufWriter<File>>;
+pub(super) type GroupWriter<'a> = SerializedRowGroupWriter<'a, BufWriter<File>>;
 
 /// The message `plain`, with `slots` as the columns of keys and values.
-pub fn file_schema(plain: &str, slots: &[Slot], target: Target) -> io::Result<TypePtr> {
+pub(super) fn file_schema(plain: &str, slots: &[Slot], target: Target) -> io::Result<TypePtr> {
     let built = parse_message_type(plain).and_then(|plain| {
         let mut all = plain.get_fields().to_vec();
         all.retain(|field| !matches!(field.name(), "key" | "value"));
@@ -32,7 +32,7 @@ pub fn file_schema(plain: &str, slots: &[Slot], target: Target) -> io::Result<Ty
 }
 
 /// The reverse of [`field`]. `None` for a type that no export writes.
-pub fn slot_of(field: &Type) -> Option<Slot> {
+pub(super) fn slot_of(field: &Type) -> Option<Slot> {
     let logical = field.get_basic_info().logical_type_ref();
     let content = |position: usize| {
         let entries = field.get_fields().first().filter(|entries| entries.is_group())?;
@@ -54,7 +54,7 @@ pub fn slot_of(field: &Type) -> Option<Slot> {
 }
 
 /// `None` unless a column can have these digits.
-pub fn decimal(precision: i32, scale: i32) -> Option<Leaf> {
+pub(super) fn decimal(precision: i32, scale: i32) -> Option<Leaf> {
     let is_valid = (1..=38).contains(&precision) && (0..=precision).contains(&scale);
     is_valid.then_some(Leaf::Decimal { precision: precision as u32, scale: scale as u32 })
 }
@@ -110,7 +110,7 @@ fn primitive(name: &str, leaf: Leaf, repetition: Repetition, id: Option<i32>) ->
 }
 
 /// Writes the next column of a row group.
-pub fn write_chunk(group: &mut GroupWriter<'_>, chunk: Chunk) -> Result<()> {
+pub(super) fn write_chunk(group: &mut GroupWriter<'_>, chunk: Chunk) -> Result<()> {
     let (definitions, repetitions) = (Some(chunk.definition_levels.as_slice()), chunk.repetition_levels.as_deref());
     match chunk.values {
         Values::Bool(values) => write::<BoolType>(group, &values, definitions, repetitions),
@@ -138,7 +138,7 @@ fn slices(data: Vec<u8>, ends: impl Iterator<Item = usize>) -> impl Iterator<Ite
 }
 
 /// Writes the next column of a row group.
-pub fn write<D: DataType>(
+pub(super) fn write<D: DataType>(
     group: &mut GroupWriter<'_>,
     values: &[D::T],
     definition_levels: Option<&[i16]>,
@@ -150,7 +150,7 @@ pub fn write<D: DataType>(
 }
 
 /// All stored types but decimals.
-pub const PLAIN_LEAVES: [Leaf; 11] = [
+pub(super) const PLAIN_LEAVES: [Leaf; 11] = [
     Leaf::String,
     Leaf::Int64,
     Leaf::Int32,

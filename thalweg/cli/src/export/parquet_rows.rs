@@ -30,7 +30,7 @@ use super::table_columns::TableColumns;
 use crate::shared::record_format::{PARQUET_GROUP_ROWS, PARQUET_SCHEMA};
 
 /// A Parquet file under way. Rows are gathered column by column and written a row group at a time.
-pub struct ParquetRows {
+pub(super) struct ParquetRows {
     writer: SerializedFileWriter<BufWriter<File>>,
     topic: ByteArray,
     /// In the unit of the column.
@@ -68,7 +68,7 @@ struct Column<T> {
 }
 
 impl ParquetRows {
-    pub fn new(file: File, topic: &TopicName, columns: Option<&FileColumns>) -> io::Result<ParquetRows> {
+    pub(super) fn new(file: File, topic: &TopicName, columns: Option<&FileColumns>) -> io::Result<ParquetRows> {
         // Offsets and times differ little from one to the next.
         let properties = WriterProperties::builder()
             .set_column_encoding("offset".into(), Encoding::DELTA_BINARY_PACKED)
@@ -85,7 +85,7 @@ impl ParquetRows {
 
     /// Uses only the plain and dictionary encodings, because Spark reads no others with Iceberg before 1.10.
     /// The columns in `measured` get statistics.
-    pub fn for_table(
+    pub(super) fn for_table(
         file: File,
         topic: &TopicName,
         columns: &TableColumns,
@@ -134,7 +134,7 @@ impl ParquetRows {
     }
 
     /// `schemas` is given if the file has layouts.
-    pub fn append_from(
+    pub(super) fn append_from(
         &mut self,
         partition: PartitionIndex,
         record: Record,
@@ -150,28 +150,28 @@ impl ParquetRows {
     }
 
     /// Gathered rows count with their size before compression.
-    pub fn is_full(&self, bytes_max: u64) -> bool {
+    pub(super) fn is_full(&self, bytes_max: u64) -> bool {
         let groups = self.writer.flushed_row_groups();
         let chunk_count = groups.len() * groups.first().map_or(0, |group| group.num_columns());
         self.writer.bytes_written() as u64 + self.gathered_bytes() >= bytes_max || chunk_count >= CHUNKS_MAX
     }
 
     /// Writes the gathered rows, which frees their memory.
-    pub fn flush(&mut self) -> io::Result<()> {
+    pub(super) fn flush(&mut self) -> io::Result<()> {
         if self.group.offsets.is_empty() { Ok(()) } else { self.write_group().map_err(failed) }
     }
 
     /// Those that are written.
-    pub fn row_groups(&self) -> &[RowGroupMetaData] {
+    pub(super) fn row_groups(&self) -> &[RowGroupMetaData] {
         self.writer.flushed_row_groups()
     }
 
-    pub fn finish(mut self) -> io::Result<File> {
+    pub(super) fn finish(mut self) -> io::Result<File> {
         self.flush()?;
         self.writer.into_inner().map_err(failed)?.into_inner().map_err(io::IntoInnerError::into_error)
     }
 
-    pub fn gathered_bytes(&self) -> u64 {
+    pub(super) fn gathered_bytes(&self) -> u64 {
         self.group.bytes + self.keys.decoded_bytes() + self.values.decoded_bytes()
     }
 
@@ -195,7 +195,7 @@ impl ParquetRows {
 }
 
 /// A table's timestamps are in microseconds. One beyond their range of 292,000 years is null.
-pub fn table_micros(timestamp: Timestamp) -> Option<i64> {
+pub(super) fn table_micros(timestamp: Timestamp) -> Option<i64> {
     millis(timestamp)?.checked_mul(1_000)
 }
 

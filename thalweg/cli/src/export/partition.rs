@@ -23,7 +23,7 @@ use crate::shared::output::print_line;
 
 /// What all partitions of an export share.
 #[derive(Clone)]
-pub struct Exporting {
+pub(super) struct Exporting {
     pub client: Client,
     pub destination: Arc<Destination>,
     pub group: String,
@@ -62,7 +62,7 @@ impl Exporting {
     ///
     /// # Errors
     /// What cannot be read, written or stored; what was finished before stays.
-    pub async fn partition(&self, tp: &TopicPartition, task: Task) -> Result<(), Failure> {
+    pub(super) async fn partition(&self, tp: &TopicPartition, task: Task) -> Result<(), Failure> {
         let mut reader = Reader::new(&self.client, tp, &task)?;
         let (first, end, begun) = (task.at, Offset(task.begun.to), task.begun.to_text());
         let columns = self.decoding.as_ref().and_then(|decoding| decoding.columns.get(&tp.topic));

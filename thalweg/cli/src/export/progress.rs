@@ -12,7 +12,7 @@ use crate::shared::output::{note, redraw};
 
 /// Counts of one run; partitions add to them from their own tasks.
 #[derive(Debug, Default)]
-pub struct Counts {
+pub(super) struct Counts {
     /// Offsets that are to be covered.
     pub offsets_total: AtomicU64,
     /// Of them, those read.
@@ -29,19 +29,19 @@ pub struct Counts {
 
 /// A line that changes on a terminal, and one now and then elsewhere.
 #[derive(Debug)]
-pub struct Progress {
+pub(super) struct Progress {
     started: Instant,
     reported_at: Instant,
     is_terminal: bool,
 }
 
 impl Counts {
-    pub fn add(&self, what: &AtomicU64, count: u64) {
+    pub(super) fn add(&self, what: &AtomicU64, count: u64) {
         what.fetch_add(count, Ordering::Relaxed);
     }
 
     /// A line for each kind of record that `--decode` left outside the typed columns.
-    pub fn exceptions(&self, format: Format) -> impl Iterator<Item = String> {
+    pub(super) fn exceptions(&self, format: Format) -> impl Iterator<Item = String> {
         let value = if format == Format::Json { "payload" } else { "value" };
         let kinds = [
             (&self.as_json, "do not fit the typed columns and are in value_json or key_json"),
@@ -56,13 +56,13 @@ impl Counts {
 }
 
 impl Progress {
-    pub fn start() -> Progress {
+    pub(super) fn start() -> Progress {
         let now = Instant::now();
         Progress { started: now, reported_at: now, is_terminal: io::stderr().is_terminal() }
     }
 
     /// Shows how it stands, if it is time for that.
-    pub fn show(&mut self, counts: &Counts) {
+    pub(super) fn show(&mut self, counts: &Counts) {
         let elapsed = self.started.elapsed();
         if self.is_terminal {
             redraw(&line(counts, elapsed, true));
@@ -73,14 +73,14 @@ impl Progress {
     }
 
     /// Makes room for the last words.
-    pub fn end(&self) {
+    pub(super) fn end(&self) {
         if self.is_terminal {
             redraw("");
         }
     }
 
     /// The last words.
-    pub fn sum(&self, counts: &Counts) -> String {
+    pub(super) fn sum(&self, counts: &Counts) -> String {
         let count = |what: &AtomicU64| what.load(Ordering::Relaxed);
         let files = counts.files.load(Ordering::Relaxed);
         let elapsed = i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX);

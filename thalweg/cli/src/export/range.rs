@@ -9,7 +9,7 @@ use super::files::Covered;
 /// What one export of a partition was begun for. The group stores it with each offset, so that a run that resumes after
 /// a crash takes the same range to the same end, even if `--to` means another offset by then.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Begun {
+pub(super) struct Begun {
     /// Inclusive.
     pub from: i64,
     /// Exclusive.
@@ -30,7 +30,7 @@ pub struct Begun {
 
 /// What is known of a partition before an export.
 #[derive(Debug)]
-pub struct Known<'a> {
+pub(super) struct Known<'a> {
     /// First readable record.
     pub log_start: Offset,
     /// Exclusive.
@@ -43,7 +43,7 @@ pub struct Known<'a> {
 
 /// What is wanted now.
 #[derive(Debug)]
-pub struct Wanted<'a> {
+pub(super) struct Wanted<'a> {
     /// The partition and the group as command-line arguments, for messages.
     pub target: &'a str,
     /// Where a group begins that has stored nothing.
@@ -57,7 +57,7 @@ pub struct Wanted<'a> {
 
 /// What is left to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Task {
+pub(super) struct Task {
     pub begun: Begun,
     /// The first offset that no finished file has. `begun.to` if nothing is left.
     pub at: Offset,
@@ -69,7 +69,7 @@ pub struct Task {
 
 impl Begun {
     /// As it is stored beside an offset.
-    pub fn to_text(&self) -> String {
+    pub(super) fn to_text(&self) -> String {
         serde_json::json!({ EXPORT_KEY: self }).to_string()
     }
 
@@ -87,7 +87,7 @@ impl Begun {
 ///
 /// # Errors
 /// Why going on would leave out records or write some twice, and the way out.
-pub fn task(known: &Known, wanted: &Wanted) -> Result<Task, String> {
+pub(super) fn task(known: &Known, wanted: &Wanted) -> Result<Task, String> {
     let begun = known.stored.and_then(|(_, text)| Begun::from_text(text));
     if let Some(begun) = begun.as_ref().filter(|begun| begun.topic_id != wanted.topic_id) {
         return Err(format!(
@@ -180,7 +180,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 /// Earlier releases compare the whole format, so they refuse to continue a decoded range.
-pub const DECODED: &str = " with --decode";
+pub(super) const DECODED: &str = " with --decode";
 
 #[cfg(test)]
 mod tests {

@@ -9,7 +9,7 @@ use thalweg_model::{Offset, TopicPartition};
 use super::range::Task;
 use crate::shared::outage::check_silence;
 
-pub struct Reader {
+pub(super) struct Reader {
     client: Client,
     consumer: Consumer,
     tp: TopicPartition,
@@ -21,7 +21,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn new(client: &Client, tp: &TopicPartition, task: &Task) -> Result<Reader, Failure> {
+    pub(super) fn new(client: &Client, tp: &TopicPartition, task: &Task) -> Result<Reader, Failure> {
         let mut consumer = Consumer::new(client, config())?;
         consumer.assign([(tp.clone(), StartAt::Offset(task.at))])?;
         let (client, topic_id) = (client.clone(), task.begun.topic_id.clone());
@@ -29,7 +29,7 @@ impl Reader {
     }
 
     /// The next records, and how many offsets of the range they cover. The last set can reach beyond the range.
-    pub async fn read(&mut self) -> Result<Option<(RecordSet, u64)>, Failure> {
+    pub(super) async fn read(&mut self) -> Result<Option<(RecordSet, u64)>, Failure> {
         let (next, end, started) = (self.next, self.end, Instant::now());
         if next >= end {
             return Ok(None);
@@ -66,7 +66,7 @@ impl Reader {
 }
 
 /// Reads without the group: its offsets are stored by hand, its members are none.
-pub fn config() -> ConsumerConfig {
+pub(super) fn config() -> ConsumerConfig {
     ConsumerConfig {
         offset_reset: OffsetReset::None,
         isolation: Isolation::ReadCommitted,

@@ -17,13 +17,13 @@ use super::schemas::Schemas;
 use crate::shared::record_format::Printed;
 
 /// A file under way, of one partition.
-pub enum Rows {
+pub(super) enum Rows {
     Json(JsonRows),
     Parquet(Box<ParquetRows>, PartitionIndex),
 }
 
 /// One object a line, as `thalweg topic consume --json` prints them.
-pub struct JsonRows {
+pub(super) struct JsonRows {
     out: BufWriter<File>,
     tp: TopicPartition,
     line: Vec<u8>,
@@ -33,7 +33,12 @@ pub struct JsonRows {
 impl Rows {
     /// # Errors
     /// The file cannot be written.
-    pub fn new(file: File, tp: &TopicPartition, format: Format, columns: Option<&FileColumns>) -> io::Result<Rows> {
+    pub(super) fn new(
+        file: File,
+        tp: &TopicPartition,
+        format: Format,
+        columns: Option<&FileColumns>,
+    ) -> io::Result<Rows> {
         Ok(match format {
             Format::Json => Rows::Json(JsonRows {
                 out: BufWriter::with_capacity(BUFFER_BYTES, file),
@@ -49,14 +54,14 @@ impl Rows {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub fn append(&mut self, record: Record, schemas: Option<&Schemas<'_>>) -> io::Result<Outcome> {
+    pub(super) fn append(&mut self, record: Record, schemas: Option<&Schemas<'_>>) -> io::Result<Outcome> {
         match self {
             Rows::Json(rows) => rows.append(&record, schemas),
             Rows::Parquet(rows, partition) => rows.append_from(*partition, record, schemas),
         }
     }
 
-    pub fn is_full(&self, bytes_max: u64) -> bool {
+    pub(super) fn is_full(&self, bytes_max: u64) -> bool {
         match self {
             Rows::Json(rows) => rows.written_bytes >= bytes_max,
             Rows::Parquet(rows, _) => rows.is_full(bytes_max),
@@ -67,7 +72,7 @@ impl Rows {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub fn finish(self) -> io::Result<u64> {
+    pub(super) fn finish(self) -> io::Result<u64> {
         let file = match self {
             Rows::Json(rows) => rows.out.into_inner().map_err(io::IntoInnerError::into_error)?,
             Rows::Parquet(rows, _) => rows.finish()?,

@@ -12,7 +12,7 @@ use thalweg_schema::naming::{Name, Side};
 use thalweg_schema::{Frame, Schema};
 use thalweg_schema_registry::client::{Decoded, Error, Resolver};
 
-pub struct Schemas<'a> {
+pub(super) struct Schemas<'a> {
     resolver: &'a Resolver,
     topic: TopicName,
     with_keys: bool,
@@ -23,18 +23,18 @@ pub struct Schemas<'a> {
 type Found = Result<(i32, Arc<Schema>), String>;
 
 impl<'a> Schemas<'a> {
-    pub fn new(resolver: &'a Resolver, topic: &TopicName, with_keys: bool) -> Schemas<'a> {
+    pub(super) fn new(resolver: &'a Resolver, topic: &TopicName, with_keys: bool) -> Schemas<'a> {
         Schemas { resolver, topic: topic.clone(), with_keys, known: BTreeMap::new() }
     }
 
     /// Whether the record needs [`Schemas::fetch`] before it is decoded.
-    pub fn lacks(&self, record: &Record) -> bool {
+    pub(super) fn lacks(&self, record: &Record) -> bool {
         self.names(record).iter().flatten().any(|name| !self.known.contains_key(name))
     }
 
     /// # Errors
     /// The registry is unavailable or refuses the login.
-    pub async fn fetch(&mut self, record: &Record) -> Result<(), Failure> {
+    pub(super) async fn fetch(&mut self, record: &Record) -> Result<(), Failure> {
         if self.known.len() >= KNOWN_MAX {
             self.known.clear();
         }
@@ -51,7 +51,7 @@ impl<'a> Schemas<'a> {
     }
 
     /// Adds exactly one row. An id that gives the batch's columns is no chance.
-    pub fn append(
+    pub(super) fn append(
         &self,
         batch: &mut Batch,
         json_schemas: &[(i32, Arc<Schema>)],
@@ -75,7 +75,7 @@ impl<'a> Schemas<'a> {
         }
     }
 
-    pub fn to_json(&self, record: &Record, side: Side) -> Decoded {
+    pub(super) fn to_json(&self, record: &Record, side: Side) -> Decoded {
         let Some(named) = named(record, side) else { return Decoded::Unframed };
         match self.found(named.name) {
             Ok((id, schema)) => Decoded::of(*id, schema, &named.payload()),
@@ -93,7 +93,7 @@ impl<'a> Schemas<'a> {
 }
 
 /// A registry that is overloaded or cannot reach its store is unavailable, which `--follow` waits out.
-pub fn of_registry(error: Error) -> Failure {
+pub(super) fn of_registry(error: Error) -> Failure {
     let is_outage = matches!(error, Error::Refused { status: 408 | 429 | 500, .. });
     let failure = Failure::from(error);
     if is_outage { Failure::no_cluster(failure.message()) } else { failure }

@@ -14,7 +14,7 @@ use thalweg_model::{ErrorCode, NodeId, Offset, TopicName};
 use crate::shared::output::note;
 
 /// What the replicas of a topic have just reported. It covers all of them, because the export may read from any.
-pub struct Compaction {
+pub(super) struct Compaction {
     topic: TopicName,
     partitions: BTreeMap<i32, Cleaned>,
     /// The partitions and offsets for the warning.
@@ -31,7 +31,7 @@ struct Cleaned {
 
 impl Compaction {
     /// Brokers that do not know the question report nothing.
-    pub async fn ask(client: &Client, topic: &TopicName) -> Compaction {
+    pub(super) async fn ask(client: &Client, topic: &TopicName) -> Compaction {
         let metadata = client.metadata();
         let partitions = metadata.topic(topic.as_str()).map(|found| found.partitions.as_slice()).unwrap_or_default();
         let mut nodes = BTreeSet::from_iter(partitions.iter().flat_map(|partition| partition.replicas.clone()));
@@ -63,18 +63,18 @@ impl Compaction {
         Compaction { topic: topic.clone(), partitions, missed: Vec::new() }
     }
 
-    pub fn is_compacted(&self) -> bool {
+    pub(super) fn is_compacted(&self) -> bool {
         !self.partitions.is_empty()
     }
 
     /// The checked offset of an export that reads its first record of the partition after this report.
-    pub fn first_checked(&self, partition: i32) -> Offset {
+    pub(super) fn first_checked(&self, partition: i32) -> Offset {
         let Cleaned { cleaned_offset, removed_offset } = self.partitions.get(&partition).copied().unwrap_or_default();
         cleaned_offset.max(removed_offset)
     }
 
     /// `from` is the checked offset, or where the reading began if that is later. Returns the next checked offset.
-    pub fn check(&mut self, partition: i32, from: Offset) -> Offset {
+    pub(super) fn check(&mut self, partition: i32, from: Offset) -> Offset {
         let end = self.partitions.get(&partition).map_or(Offset::ZERO, |found| found.removed_offset);
         if end > from {
             self.missed.push(format!("offsets {from} to {} of partition {partition}", end.plus(-1)));
@@ -83,7 +83,7 @@ impl Compaction {
     }
 
     /// About all checks so far.
-    pub fn warning(&self) -> Option<String> {
+    pub(super) fn warning(&self) -> Option<String> {
         let (named, others) = self.missed.split_at(self.missed.len().min(NAMED_MAX));
         let more = if others.is_empty() { String::new() } else { format!(" and {} more partition(s)", others.len()) };
         (!named.is_empty()).then(|| {

@@ -4,7 +4,7 @@
 //! `$__rate_interval` would not do: it is one minute unless the data source is told the scrape interval.
 
 /// A picture of the dashboard.
-pub struct Panel {
+pub(super) struct Panel {
     pub title: &'static str,
     /// As Grafana names it.
     pub unit: &'static str,
@@ -14,14 +14,14 @@ pub struct Panel {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub(super) enum Kind {
     /// One number that should be 0, or what it says.
     Number,
     Lines,
 }
 
 /// A rule that alerts an operator.
-pub struct Alert {
+pub(super) struct Alert {
     pub name: &'static str,
     pub expression: &'static str,
     /// How long it must hold.
@@ -40,7 +40,7 @@ const fn lines(title: &'static str, unit: &'static str, lines: &'static [(&'stat
     Panel { title, unit, kind: Kind::Lines, lines }
 }
 
-pub const PANELS: &[Panel] = &[
+pub(super) const PANELS: &[Panel] = &[
     number("Brokers that serve", &[("sum(thalweg_fenced == bool 0)", "")]),
     number("Partitions without a leader", &[("max(thalweg_coordinator_partitions_offline)", "")]),
     number("Partitions under min.insync.replicas", &[("sum(thalweg_partitions_under_min_isr)", "")]),
@@ -112,7 +112,7 @@ pub const PANELS: &[Panel] = &[
     lines("Lag of links, in time", "s", &[("max(thalweg_link_lag_seconds)", "")]),
 ];
 
-pub const ALERTS: &[Alert] = &[
+pub(super) const ALERTS: &[Alert] = &[
     Alert {
         name: "ThalwegNodeDown",
         expression: "up{job=\"thalweg\"} == 0",

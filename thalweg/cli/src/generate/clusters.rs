@@ -1,7 +1,7 @@
 //! Rewrites the catalog's PromQL, which is written for one cluster, for a Prometheus server that scrapes several.
 
 /// Makes each aggregation and each `on` of `expression` keep the labels of [`LABELS`].
-pub fn keep_apart(expression: &str) -> String {
+pub(super) fn keep_apart(expression: &str) -> String {
     let labels = LABELS.map(|(label, _)| label).join(", ");
     let mut rewritten =
         expression.replace(" by (", &format!(" by ({labels}, ")).replace(" on (", &format!(" on ({labels}, "));
@@ -12,7 +12,7 @@ pub fn keep_apart(expression: &str) -> String {
 }
 
 /// Limits each metric of `expression` to the clusters that the dashboard's variables select.
-pub fn select(expression: &str) -> String {
+pub(super) fn select(expression: &str) -> String {
     let matchers = matchers(&LABELS);
     let limit = |word: &str| {
         if !["thalweg_", "process_"].iter().any(|prefix| word.starts_with(prefix)) {
@@ -27,7 +27,7 @@ pub fn select(expression: &str) -> String {
 }
 
 /// Compares each label with its variable.
-pub fn matchers(labels: &[(&str, &str)]) -> String {
+pub(super) fn matchers(labels: &[(&str, &str)]) -> String {
     Vec::from_iter(labels.iter().map(|(label, variable)| format!("{label}=~\"${variable}\""))).join(",")
 }
 
@@ -36,7 +36,7 @@ fn is_in_name(character: char) -> bool {
 }
 
 /// The target labels that tell clusters apart, each with its variable in the dashboard. Any of them may be absent.
-pub const LABELS: [(&str, &str); 3] =
+pub(super) const LABELS: [(&str, &str); 3] =
     [("cluster", "cluster"), ("namespace", "namespace"), ("app_kubernetes_io_instance", "release")];
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::catalog::{Kind, PANELS, Panel};
 use super::clusters::{LABELS, keep_apart, matchers, select};
 
-pub fn dashboard() -> String {
+pub(super) fn dashboard() -> String {
     let mut panels = Vec::new();
     let (mut x, mut y, mut row_height) = (0, 0, 0);
     for (id, panel) in (1..).zip(PANELS) {

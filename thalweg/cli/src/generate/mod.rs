@@ -13,14 +13,14 @@ use self::prometheus_alerts::alerts;
 use crate::shared::output::print_line;
 
 #[derive(Debug, Subcommand)]
-pub enum GenerateCommand {
+pub(crate) enum GenerateCommand {
     /// A Grafana dashboard (JSON) for a Prometheus data source with the uid `prometheus`
     GrafanaDashboard,
     /// Prometheus alert rules (YAML)
     PrometheusAlerts,
 }
 
-pub fn run(command: &GenerateCommand) -> Result<(), Failure> {
+pub(crate) fn run(command: &GenerateCommand) -> Result<(), Failure> {
     print_line(
         match command {
             GenerateCommand::GrafanaDashboard => dashboard(),

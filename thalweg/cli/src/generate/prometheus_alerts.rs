@@ -7,7 +7,7 @@ use super::catalog::{ALERTS, Alert};
 use super::clusters::keep_apart;
 use crate::shared::output::yaml;
 
-pub fn alerts() -> Result<String, Failure> {
+pub(super) fn alerts() -> Result<String, Failure> {
     let rules = ALERTS.iter().map(|Alert { name, expression, lasting, severity, summary, remedy }| {
         json!({
             "alert": name,

@@ -16,7 +16,7 @@ use crate::shared::output::note;
 #[command(after_help = "The group need not exist yet. `thalweg group config GROUP --all` lists the keys.")]
 #[command(mut_arg("set", |arg| arg.help("Set a value, such as share.auto.offset.reset=earliest; may be repeated")))]
 #[command(mut_arg("append", |arg| arg.hide(true)), mut_arg("subtract", |arg| arg.hide(true)))]
-pub struct Alter {
+pub(crate) struct Alter {
     /// The group id
     group: String,
     #[command(flatten)]
@@ -29,7 +29,7 @@ pub struct Alter {
 }
 
 impl Alter {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let (resource, changes) = (ConfigResource::Group(self.group.clone()), self.changes.list());
         let way_back = if self.dry_run { None } else { revert::of_settings(&admin, &resource, &changes).await };

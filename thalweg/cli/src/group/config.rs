@@ -10,7 +10,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, print_reports};
 
 #[derive(Debug, Args)]
-pub struct Config {
+pub(crate) struct Config {
     /// The group id
     group: String,
     /// Also show the keys that have their default value
@@ -23,7 +23,7 @@ pub struct Config {
 }
 
 impl Config {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let configs =
             self.connection.open().await?.admin().describe_configs(&ConfigResource::Group(self.group)).await?;
         if self.output.format.is_data() {

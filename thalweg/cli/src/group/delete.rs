@@ -9,7 +9,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
-pub struct Delete {
+pub(crate) struct Delete {
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
     /// Succeed if the group does not exist
@@ -22,7 +22,7 @@ pub struct Delete {
 }
 
 impl Delete {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         if self.confirm.will_ask() {
             let mut losses = Vec::new();

@@ -23,7 +23,7 @@ use crate::shared::output::{Output, Table, note, print_line, print_reports};
 #[derive(Debug, Args)]
 #[command(after_help = "LAG counts unread records. TIME-LAG is the age of the first unread record.\n\
                         LOAD is the bytes per second that producers write to a member's partitions.")]
-pub struct Describe {
+pub(crate) struct Describe {
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
     #[command(flatten)]
@@ -33,7 +33,7 @@ pub struct Describe {
 }
 
 impl Describe {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let (mut all, mut gaps) = (Vec::new(), Gaps::patient());
         for (i, group_id) in self.groups.iter().enumerate() {

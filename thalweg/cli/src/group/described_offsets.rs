@@ -10,12 +10,12 @@ use thalweg_model::{Offset, TopicPartition};
 
 use super::offsets_file::{Row, cells, is_padding, lines, quoted, row, separator_of};
 
-pub fn is_description(text: &str) -> bool {
+pub(super) fn is_description(text: &str) -> bool {
     lines(text).any(|(_, line)| Header::of(line).is_some())
 }
 
 /// The offsets of the only group in `text`, or else of the group `wanted`.
-pub fn parse(text: &str, wanted: &str, notes: &mut Notes) -> Result<BTreeMap<TopicPartition, Offset>, String> {
+pub(super) fn parse(text: &str, wanted: &str, notes: &mut Notes) -> Result<BTreeMap<TopicPartition, Offset>, String> {
     let (mut groups, wanted) = (read(text)?, printable(wanted));
     // Without a name, as in old releases of Kafka, a warning's group is the table's.
     let is_unnamed = groups.contains_key("") && groups.values().skip(1).all(|group| group.offsets.is_empty());

@@ -14,7 +14,7 @@ use crate::shared::output::{Output, Table, note, print_line, print_report};
 #[derive(Debug, Args)]
 #[command(after_help = "The leading coordinator keeps a group's last 20 rebalances in memory. A failover clears\n\
                         them, but not the timeline of its last 100 events.")]
-pub struct Explain {
+pub(crate) struct Explain {
     group: String,
     /// Number of rebalances to show, newest first
     #[arg(short = 'n', long, default_value_t = DEFAULT_COUNT, value_name = "N")]
@@ -26,7 +26,7 @@ pub struct Explain {
 }
 
 impl Explain {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let found = rebalances(&admin, &self.group, self.count).await?;
         if self.output.format.is_data() {

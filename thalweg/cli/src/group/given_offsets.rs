@@ -16,13 +16,13 @@ use crate::shared::output::note;
 
 type Offsets = BTreeMap<TopicPartition, Offset>;
 
-pub async fn of_group(admin: &Admin, group: &str) -> Result<Offsets, Failure> {
+pub(super) async fn of_group(admin: &Admin, group: &str) -> Result<Offsets, Failure> {
     let progress = Progress::stored(admin, group, admin.group_details(group).await?.kind).await?;
     Ok(progress.committed.into_iter().map(|(tp, committed)| (tp, committed.offset)).collect())
 }
 
 /// `group` selects among the groups of a file that has several.
-pub fn of_file(path: &Path, group: &str) -> Result<Offsets, Failure> {
+pub(super) fn of_file(path: &Path, group: &str) -> Result<Offsets, Failure> {
     let name = path.display();
     let text = text_file::read_at_most(path, FILE_BYTES_MAX);
     let text = text.map_err(|error| Failure::failed(format!("cannot read {name}: {error}")))?;
@@ -36,7 +36,7 @@ pub fn of_file(path: &Path, group: &str) -> Result<Offsets, Failure> {
 }
 
 /// The partitions of `offsets`, narrowed to `wanted` unless that is empty.
-pub fn select(offsets: &Offsets, wanted: &[Selection]) -> Result<Vec<Selection>, Failure> {
+pub(super) fn select(offsets: &Offsets, wanted: &[Selection]) -> Result<Vec<Selection>, Failure> {
     if offsets.is_empty() {
         return Err(Failure::not_found("there are no offsets to take; nothing was changed"));
     }

@@ -14,7 +14,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, note, print_reports};
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     /// Only ids that contain this
     filter: Option<String>,
     /// Only groups that read this topic, with their members and lag in it
@@ -27,7 +27,7 @@ pub struct List {
 }
 
 impl List {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let mut gaps = Gaps::patient();
         match &self.topic {
             Some(topic) => self.list_consumers(topic, &mut gaps).await?,

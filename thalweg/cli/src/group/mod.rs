@@ -21,7 +21,7 @@ use thalweg_admin::failure::Failure;
 use self::seek::Seek;
 
 #[derive(Debug, Subcommand)]
-pub enum GroupCommand {
+pub(crate) enum GroupCommand {
     /// List groups with their lag and diagnosis
     #[command(alias = "ls")]
     List(list::List),
@@ -49,7 +49,7 @@ pub enum GroupCommand {
     OffsetDelete(offset_delete::OffsetDelete),
 }
 
-pub async fn run(command: GroupCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: GroupCommand) -> Result<(), Failure> {
     match command {
         GroupCommand::List(verb) => verb.run().await,
         GroupCommand::Describe(verb) => verb.run().await,

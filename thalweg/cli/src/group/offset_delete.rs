@@ -15,7 +15,7 @@ use crate::shared::output::note;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Consumers then start at the position that their auto.offset.reset selects.")]
-pub struct OffsetDelete {
+pub(crate) struct OffsetDelete {
     group: String,
     /// A topic, or topic:partition,partition; may be repeated
     #[arg(long = "topic", short = 't', required = true, value_name = "TOPIC")]
@@ -27,7 +27,7 @@ pub struct OffsetDelete {
 }
 
 impl OffsetDelete {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let (group, name) = (&self.group, shell_word(&self.group));
         // Says so if there is no such group.

@@ -7,7 +7,7 @@ use thalweg_common::text::printable;
 use thalweg_model::{Offset, TopicPartition};
 
 /// The error begins with the number of the line.
-pub fn parse(text: &str) -> Result<BTreeMap<TopicPartition, Offset>, String> {
+pub(super) fn parse(text: &str) -> Result<BTreeMap<TopicPartition, Offset>, String> {
     // Only a header shows that the lines above it are a title, and not rows with a mistake.
     let first = lines(text).find(|(_, line)| names_columns(line) || plain_row(line).is_ok());
     let title_end = first.filter(|(_, line)| names_columns(line)).map_or(0, |(number, _)| number);

@@ -14,7 +14,7 @@ use crate::shared::output::{Output, Table, note, print_report};
 
 #[derive(Debug, Args)]
 #[command(after_help = "The members stay in the group. Consumers that assign partitions themselves keep reading.")]
-pub struct Pause {
+pub(crate) struct Pause {
     #[command(flatten)]
     change: Change,
     /// How long to wait for the members to release the partitions; the exit code is then 1, and the pause stays
@@ -23,7 +23,7 @@ pub struct Pause {
 }
 
 #[derive(Debug, Args)]
-pub struct Change {
+pub(crate) struct Change {
     group: String,
     /// A topic, or topic:partition,partition; may be repeated [default: the whole group]
     #[arg(long = "topic", short = 't', value_name = "TOPIC")]
@@ -41,13 +41,13 @@ pub struct Change {
 }
 
 impl Pause {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         self.change.run(Some(Duration::from_secs(self.wait.min(u32::MAX.into())))).await
     }
 }
 
 impl Change {
-    pub async fn resume(self) -> Result<(), Failure> {
+    pub(crate) async fn resume(self) -> Result<(), Failure> {
         self.run(None).await
     }
 

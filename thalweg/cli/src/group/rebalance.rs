@@ -16,7 +16,7 @@ use crate::shared::output::{Output, Table, note, print_line, print_value};
 #[command(after_help = "Load is the bytes per second that producers write to a member's partitions. Only the\n\
                         partitions that move are interrupted. A classic group needs\n\
                         classic.assignment=coordinator.")]
-pub struct Rebalance {
+pub(crate) struct Rebalance {
     /// The group id
     group: String,
     /// Show the moves and change nothing
@@ -29,7 +29,7 @@ pub struct Rebalance {
 }
 
 impl Rebalance {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let (admin, group) = (self.connection.open().await?.admin(), &self.group);
         let refuse = |reason: &str| Err(Failure::failed(format!("group {} is {reason}", shell_word(group))));
         let (details, status) = (admin.group_details(group).await?, pause::status(&admin, group).await?);

@@ -14,7 +14,7 @@ use crate::shared::output::{Output, Table, note, print_reports};
     after_help = "The other members get the partitions without waiting for the session timeout. A member that is\n\
                         still running joins again after its next heartbeat, and its uncommitted records are processed again."
 )]
-pub struct RemoveMember {
+pub(crate) struct RemoveMember {
     group: String,
     /// A member id, or the group.instance.id of a static member
     #[arg(required = true, value_name = "MEMBER")]
@@ -29,7 +29,7 @@ pub struct RemoveMember {
 }
 
 impl RemoveMember {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let RemoveMember { group, members, dry_run, connection, output } = self;
         let (admin, mut notes) = (connection.open().await?.admin(), Notes::new());
         let removed = Removal { group, members, dry_run }.run(&admin, &connection.commands(), &mut notes).await?;

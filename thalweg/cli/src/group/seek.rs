@@ -17,7 +17,7 @@ use crate::shared::output::{Output, Table, note, print_reports, with_notes};
 #[command(after_help = "Without --topic, resets every partition with a committed offset. A position outside the log\n\
                         is clamped. An offset beyond the end that looks like a date or a Unix time is refused.")]
 #[command(group(ArgGroup::new("target").required(true).args(["to", "to_group", "to_file", "undo"])))]
-pub struct Seek {
+pub(crate) struct Seek {
     group: String,
     /// earliest, latest, an offset, +10 or -10 from the committed offset, a time (2026-01-31T12:00 in UTC, or
     /// @1767225600000) or an age (90s, 1h30m, 7d)
@@ -53,7 +53,7 @@ pub struct Seek {
 }
 
 impl Seek {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let Seek { group, to, to_group, to_file, undo, mut topics, dry_run, live, share, connection, output } = self;
         let client = connection.open().await?;
         let given = match to_group {

@@ -11,7 +11,7 @@ use super::{print_line, table};
 /// Prints the cluster's id
 #[derive(Args)]
 #[command(arg_required_else_help = false)]
-pub struct Cluster {
+pub(super) struct Cluster {
     #[command(subcommand)]
     action: ClusterAction,
 }
@@ -28,7 +28,7 @@ enum ClusterAction {
 }
 
 impl Cluster {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self) -> Result<(), Failure> {
         let ClusterAction::ClusterId { target } = self.action;
         print_line(&format!("Cluster ID: {}", cluster_id(&target.connect().await?).await?))
     }
@@ -36,7 +36,7 @@ impl Cluster {
 
 /// Describes the quorum of the coordinators
 #[derive(Args)]
-pub struct Quorum {
+pub(super) struct Quorum {
     #[command(flatten)]
     target: Target,
     #[command(subcommand)]
@@ -58,7 +58,7 @@ enum QuorumAction {
 }
 
 impl Quorum {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self) -> Result<(), Failure> {
         let QuorumAction::Describe { status, .. } = self.action;
         let client = self.target.connect().await?;
         let admin = client.admin();

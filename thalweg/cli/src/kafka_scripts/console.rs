@@ -20,7 +20,7 @@ use crate::topic::console::{self, Formatter, Output, Reader};
 #[derive(Args)]
 #[command(mut_arg("bootstrap_server", |arg| arg.visible_alias("broker-list")))]
 #[command(mut_arg("command_config", |arg| arg.visible_alias("producer.config")))]
-pub struct Producer {
+pub(super) struct Producer {
     #[command(flatten)]
     target: Target,
     /// A setting of the client, which overrides the file
@@ -59,7 +59,7 @@ pub struct Producer {
 }
 
 impl Producer {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self) -> Result<(), Failure> {
         let reader = Reader::new(line_properties(self.reader_config, self.reader_property)?)?;
         let flags = [
             ("compression.type", self.compression_codec),
@@ -86,7 +86,7 @@ impl Producer {
 #[derive(Args)]
 #[command(group(ArgGroup::new("topics").required(true)))]
 #[command(mut_arg("command_config", |arg| arg.visible_alias("consumer.config")))]
-pub struct Consumer {
+pub(super) struct Consumer {
     #[command(flatten)]
     target: Target,
     /// A setting of the client, which overrides the file
@@ -135,7 +135,7 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self) -> Result<(), Failure> {
         let flags = [
             ("key.deserializer", self.key_deserializer.clone()),
             ("value.deserializer", self.value_deserializer.clone()),

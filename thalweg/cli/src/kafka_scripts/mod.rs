@@ -23,7 +23,7 @@ use crate::parser::usage::without_secrets;
 use crate::shared::output::stdout;
 
 /// A call of one of the programs.
-pub struct Script<'a> {
+pub(crate) struct Script<'a> {
     /// Without the folder and `.sh`.
     name: &'a str,
     /// The command of ours that does the same.
@@ -33,7 +33,7 @@ pub struct Script<'a> {
 
 impl<'a> Script<'a> {
     /// The name is the program's own or, as in a container's `command:`, its first argument.
-    pub fn of(words: &'a [OsString]) -> Option<Script<'a>> {
+    pub(crate) fn of(words: &'a [OsString]) -> Option<Script<'a>> {
         words.iter().take(2).enumerate().find_map(|(position, word)| {
             let name = Path::new(word).file_name()?.to_str()?.trim_end_matches(".sh");
             let (_, equivalent) = EQUIVALENTS.iter().find(|(names, _)| names.split(' ').any(|known| known == name))?;
@@ -41,7 +41,7 @@ impl<'a> Script<'a> {
         })
     }
 
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let outcome = async {
             match self.name {
                 name if name.starts_with("kafka-") && self.arguments.iter().any(|word| word == "--version") => {

@@ -16,13 +16,13 @@ use crate::shared::output::note;
 
 /// Prints the API versions of each broker
 #[derive(Args)]
-pub struct ApiVersions {
+pub(super) struct ApiVersions {
     #[command(flatten)]
     target: Target,
 }
 
 impl ApiVersions {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self) -> Result<(), Failure> {
         let client = self.target.connect().await?;
         for broker in client.fetch_brokers().await?.brokers.values() {
             // As in Kafka, only the bootstrap address must answer. An advertised one may work only outside the container.
@@ -48,7 +48,7 @@ fn api_line(offered: &ApiVersion) -> Option<String> {
 
 /// The checks of Confluent's images
 #[derive(Args)]
-pub struct Cub {
+pub(super) struct Cub {
     #[command(subcommand)]
     check: Check,
 }
@@ -69,7 +69,7 @@ enum Check {
 }
 
 impl Cub {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self) -> Result<(), Failure> {
         let Check::KafkaReady { expected_brokers, timeout, bootstrap, config } = self.check;
         let deadline = Instant::now() + Duration::from_secs(timeout.into());
         let target = Target { bootstrap_server: Some(bootstrap), zookeeper: None, command_config: config };
@@ -90,7 +90,7 @@ impl Cub {
 
 /// Checks that a TCP port is open
 #[derive(Args)]
-pub struct Netcat {
+pub(super) struct Netcat {
     /// Only connect
     #[arg(short = 'z', required = true)]
     only_connect: bool,
@@ -103,7 +103,7 @@ pub struct Netcat {
 }
 
 impl Netcat {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self) -> Result<(), Failure> {
         let Netcat { host, port, verbose, wait, .. } = self;
         let connected =
             tokio::time::timeout(Duration::from_secs(wait.into()), TcpStream::connect((host.as_str(), port)));

@@ -3,7 +3,7 @@
 use thalweg_common::text::printable;
 
 /// Each column is a heading and its least width, and grows with its cells. A width of 0 means no padding.
-pub fn render(columns: &[(&str, usize)], rows: &[Vec<String>], separator: &str) -> String {
+pub(super) fn render(columns: &[(&str, usize)], rows: &[Vec<String>], separator: &str) -> String {
     let headings = Vec::from_iter(columns.iter().map(|(heading, _)| (*heading).to_owned()));
     let rows = std::iter::once(&headings).chain(rows);
     let rows: Vec<Vec<String>> = rows.map(|row| row.iter().map(|cell| printable(cell)).collect()).collect();
@@ -20,6 +20,6 @@ pub fn render(columns: &[(&str, usize)], rows: &[Vec<String>], separator: &str) 
 }
 
 /// A cell whose value may be missing.
-pub fn cell(value: Option<impl ToString>) -> String {
+pub(super) fn cell(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }

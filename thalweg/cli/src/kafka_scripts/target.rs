@@ -12,7 +12,7 @@ use crate::shared::connection::credentials::properties::ClientProperties;
 use crate::shared::connection::{Connection, variable};
 
 #[derive(Args)]
-pub struct Target {
+pub(super) struct Target {
     #[arg(long, value_name = "ADDRESSES", required_unless_present = "zookeeper")]
     pub bootstrap_server: Option<String>,
     /// In a node's container, the value of its KAFKA_ZOOKEEPER_CONNECT stands for that node
@@ -24,18 +24,18 @@ pub struct Target {
 }
 
 impl Target {
-    pub async fn connect(&self) -> Result<Client, Failure> {
+    pub(super) async fn connect(&self) -> Result<Client, Failure> {
         self.connect_within(PATIENCE).await
     }
 
-    pub async fn connect_within(&self, patience: Duration) -> Result<Client, Failure> {
+    pub(super) async fn connect_within(&self, patience: Duration) -> Result<Client, Failure> {
         let connection = self.connection(self.properties(BTreeMap::new())?)?;
         connection.note_unused();
         wait_for(&connection, patience).await
     }
 
     /// Reads the file, which may be a pipe, so a command calls this once.
-    pub fn properties(&self, overrides: BTreeMap<String, String>) -> Result<ClientProperties, Failure> {
+    pub(super) fn properties(&self, overrides: BTreeMap<String, String>) -> Result<ClientProperties, Failure> {
         let path = self.command_config.as_deref();
         let name = path.unwrap_or("the client's properties");
         let mut properties =
@@ -46,7 +46,7 @@ impl Target {
         Ok(properties)
     }
 
-    pub fn connection(&self, properties: ClientProperties) -> Result<Connection, Failure> {
+    pub(super) fn connection(&self, properties: ClientProperties) -> Result<Connection, Failure> {
         let connection = Connection::with_properties(self.bootstrap_server.clone(), properties);
         match &self.zookeeper {
             Some(address) if !(is_own_zookeeper(address) && connection.is_for_own_node()) => Err(Failure::usage(
@@ -65,7 +65,7 @@ fn is_own_zookeeper(address: &str) -> bool {
 }
 
 /// Connects, and like Kafka's tools waits for a broker that is still starting.
-pub async fn wait_for(connection: &Connection, patience: Duration) -> Result<Client, Failure> {
+pub(super) async fn wait_for(connection: &Connection, patience: Duration) -> Result<Client, Failure> {
     connection.connect_until(Instant::now() + patience).await.map_err(|failure| {
         // The remedy may name flags of our own commands.
         let remark = "(for Kafka's scripts, TLS and login settings go into the file of --command-config)";
@@ -74,4 +74,4 @@ pub async fn wait_for(connection: &Connection, patience: Duration) -> Result<Cli
 }
 
 /// Kafka's `default.api.timeout.ms`.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);

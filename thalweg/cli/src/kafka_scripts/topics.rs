@@ -15,7 +15,7 @@ use crate::shared::patterns::matcher;
 /// Lists, creates, describes, grows or deletes topics
 #[derive(Args)]
 #[command(group(ArgGroup::new("action").required(true)))]
-pub struct Topics {
+pub(super) struct Topics {
     #[command(flatten)]
     target: Target,
     #[arg(long, group = "action")]
@@ -66,7 +66,7 @@ pub struct Topics {
 type Replicas = Vec<NodeId>;
 
 impl Topics {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self) -> Result<(), Failure> {
         let Err(failure) = self.execute().await else { return Ok(()) };
         if failure.message().is_empty() {
             return Err(failure);

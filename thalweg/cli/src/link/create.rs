@@ -20,7 +20,7 @@ use crate::shared::output::{Output, Table, note, print_line, print_report};
 
 #[derive(Debug, Args)]
 #[command(mut_arg("command_config", local_config), mut_arg("topics", |arg| arg.required(true)))]
-pub struct Create {
+pub(crate) struct Create {
     name: String,
     #[command(flatten)]
     settings: Settings,
@@ -34,7 +34,7 @@ pub struct Create {
 }
 
 impl Create {
-    pub async fn run(mut self) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self) -> Result<(), Failure> {
         self.settings.default_to_file();
         self.settings.note_local_file(&self.connection);
         let (settings, login) = (self.settings.for_new_link()?, self.settings.login()?);
@@ -101,7 +101,7 @@ struct CreationView<'a> {
 }
 
 /// So that the next command finds them. `link status` explains a topic that stays missing.
-pub async fn wait_for_topics(client: &Client, name: &str, plan: &LinkPlan) {
+pub(super) async fn wait_for_topics(client: &Client, name: &str, plan: &LinkPlan) {
     let deadline = Instant::now() + TOPICS_WAIT;
     while Instant::now() < deadline
         && let Ok(status) = LinkStatus::fetch(client, name, &mut Notes::new()).await

@@ -11,7 +11,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
-pub struct Delete {
+pub(crate) struct Delete {
     name: String,
     #[command(flatten)]
     confirm: Confirm,
@@ -20,7 +20,7 @@ pub struct Delete {
 }
 
 impl Delete {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         self.confirm.ask_if_typed(&[format!(
             "This deletes link {} with its settings and its login for the source. Its topics stay.",

@@ -9,7 +9,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, print_reports, with_notes};
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
@@ -17,7 +17,7 @@ pub struct List {
 }
 
 impl List {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let cluster = client.fetch_brokers().await?;
         let links =

@@ -16,7 +16,7 @@ use clap::Subcommand;
 use thalweg_admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
-pub enum LinkCommand {
+pub(crate) enum LinkCommand {
     /// Start copying topics, group offsets, ACLs and quotas from Kafka, Redpanda or Thalweg
     Create(Box<create::Create>),
     /// List the links with their states and lag
@@ -41,7 +41,7 @@ pub enum LinkCommand {
     Delete(delete::Delete),
 }
 
-pub async fn run(command: LinkCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: LinkCommand) -> Result<(), Failure> {
     match command {
         LinkCommand::Create(verb) => verb.run().await,
         LinkCommand::List(verb) => verb.run().await,

@@ -7,24 +7,24 @@ use crate::shared::patterns::matcher;
 
 /// The topics of a link that a verb applies to.
 #[derive(Debug, Args)]
-pub struct TopicChoice {
+pub(super) struct TopicChoice {
     /// Only topics whose whole name matches one of these regular expressions [default: all]
     #[arg(long, alias = "topic", value_name = "PATTERNS", num_args = 1..)]
     topics: Vec<String>,
 }
 
 impl TopicChoice {
-    pub fn is_all(&self) -> bool {
+    pub(super) fn is_all(&self) -> bool {
         self.topics.is_empty()
     }
 
-    pub fn matcher(&self) -> Result<impl Fn(&str) -> bool + use<>, Failure> {
+    pub(super) fn matcher(&self) -> Result<impl Fn(&str) -> bool + use<>, Failure> {
         matcher(&if self.topics.is_empty() { vec![".*".to_owned()] } else { split(&self.topics) })
     }
 }
 
 /// Splits at commas that are outside brackets and not escaped, and drops empty patterns.
-pub fn split(lists: &[String]) -> Vec<String> {
+pub(super) fn split(lists: &[String]) -> Vec<String> {
     let mut patterns = Vec::new();
     for list in lists {
         let (mut depth, mut is_escaped) = (0_u32, false);

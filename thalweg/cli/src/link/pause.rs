@@ -9,14 +9,14 @@ use crate::shared::connection::Connection;
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
-pub struct Pause {
+pub(crate) struct Pause {
     name: String,
     #[command(flatten)]
     connection: Connection,
 }
 
 impl Pause {
-    pub async fn run(self, is_paused: bool) -> Result<(), Failure> {
+    pub(crate) async fn run(self, is_paused: bool) -> Result<(), Failure> {
         let changes = LinkChanges { is_paused: Some(is_paused), ..LinkChanges::default() };
         let update = LinkOrder::Update { name: self.name, changes, login: None };
         let link: LinkSummary = order(&self.connection.open().await?, &update).await?;

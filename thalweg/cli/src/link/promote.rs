@@ -22,7 +22,7 @@ use crate::shared::output::{Output, note, print_line, print_value, with_notes};
 use crate::shared::stop::Stop;
 
 #[derive(Debug, Args)]
-pub struct Promote {
+pub(crate) struct Promote {
     name: String,
     #[command(flatten)]
     topics: TopicChoice,
@@ -51,7 +51,7 @@ struct Promotion<'a> {
 }
 
 impl Promote {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let (is_chosen, name) = (self.topics.matcher()?, self.name.as_str());
         let promotion = Promotion { client: self.connection.open().await?, name, is_chosen: &is_chosen };
         let mut status = with_notes(async |notes| LinkStatus::fetch(&promotion.client, name, notes).await).await?;

@@ -12,7 +12,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{note, with_notes};
 
 #[derive(Debug, Args)]
-pub struct Retry {
+pub(crate) struct Retry {
     name: String,
     #[command(flatten)]
     topics: TopicChoice,
@@ -21,7 +21,7 @@ pub struct Retry {
 }
 
 impl Retry {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let (is_chosen, client, name) = (self.topics.matcher()?, self.connection.open().await?, self.name);
         let status = with_notes(async |notes| LinkStatus::fetch(&client, &name, notes).await).await?;
         let failed = status.topics.iter().filter(|topic| topic.has_failed() && is_chosen(&topic.stored.name));

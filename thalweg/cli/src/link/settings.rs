@@ -13,7 +13,7 @@ use crate::shared::output::note;
 use crate::shared::registry_endpoint::Endpoint;
 
 #[derive(Debug, Args)]
-pub struct Settings {
+pub(super) struct Settings {
     /// The source's bootstrap brokers, as this cluster's brokers reach them; comma-separated host:port
     #[arg(long, value_name = "ADDRESSES")]
     from: Option<String>,
@@ -54,7 +54,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub fn changes(&self) -> Result<LinkChanges, Failure> {
+    pub(super) fn changes(&self) -> Result<LinkChanges, Failure> {
         let addresses = self.from.as_deref().map(split_listener_names).transpose()?;
         if let Some(url) = self.registry_url() {
             // Before a URL with a password can reach the audit log.
@@ -84,7 +84,7 @@ impl Settings {
         self.from_schema_registry.as_deref().filter(|url| !url.is_empty())
     }
 
-    pub fn for_new_link(&self) -> Result<LinkSettings, Failure> {
+    pub(super) fn for_new_link(&self) -> Result<LinkSettings, Failure> {
         if self.from.is_none() {
             return Err(Failure::usage("name the source's brokers with --from HOST:PORT"));
         }
@@ -96,7 +96,7 @@ impl Settings {
     }
 
     /// `base`, with the flags that were given.
-    pub fn over(&self, base: LinkSettings) -> Result<LinkSettings, Failure> {
+    pub(super) fn over(&self, base: LinkSettings) -> Result<LinkSettings, Failure> {
         let changes = self.changes()?;
         Ok(LinkSettings {
             bootstrap: changes.bootstrap.unwrap_or(base.bootstrap),
@@ -114,7 +114,7 @@ impl Settings {
     }
 
     /// A broker of release 0.4.0 ignores the setting.
-    pub fn check_standby(&self, link: &LinkSummary) -> Result<(), Failure> {
+    pub(super) fn check_standby(&self, link: &LinkSummary) -> Result<(), Failure> {
         if self.standby == Some(true) && !link.settings.is_standby {
             return Err(Failure::failed(format!(
                 "--standby has no effect yet; upgrade every node, run `thalweg cluster upgrade finalize`, and give it to \
@@ -126,7 +126,7 @@ impl Settings {
     }
 
     /// For this process's own connections to the source.
-    pub fn security(&self) -> Result<Security, Failure> {
+    pub(super) fn security(&self) -> Result<Security, Failure> {
         let Some(file) = &self.source_config else { return Ok(Security::default()) };
         let (_, mut protocols) = split_listener_names(self.from.as_deref().unwrap_or_default())?;
         protocols.push(file.protocol.clone());
@@ -134,19 +134,19 @@ impl Settings {
     }
 
     /// In other commands, -F and --command-config are one flag.
-    pub fn note_local_file(&self, connection: &Connection) {
+    pub(super) fn note_local_file(&self, connection: &Connection) {
         if connection.properties().is_some() && self.source_config.is_none() {
             note("the file of -F is for this cluster; a login for the source needs --source-config");
         }
     }
 
     /// A new link may take its address from the file.
-    pub fn default_to_file(&mut self) {
+    pub(super) fn default_to_file(&mut self) {
         self.from = self.from.take().or_else(|| self.source_config.as_ref()?.brokers.clone());
     }
 
     /// Never has less security than a protocol in the file or in --from names.
-    pub fn login(&self) -> Result<Option<LinkLogin>, Failure> {
+    pub(super) fn login(&self) -> Result<Option<LinkLogin>, Failure> {
         let (_, mut protocols) = split_listener_names(self.from.as_deref().unwrap_or_default())?;
         let Some(file) = &self.source_config else {
             return match protocols.iter().find(|name| name.contains("SSL") || name.contains("SASL")) {
@@ -166,6 +166,6 @@ impl Settings {
 }
 
 /// In these verbs, --command-config is the source's.
-pub fn local_config(arg: Arg) -> Arg {
+pub(super) fn local_config(arg: Arg) -> Arg {
     arg.long("local-config").help("A client.properties file for this cluster; the source's is --source-config")
 }

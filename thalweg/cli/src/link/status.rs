@@ -17,7 +17,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, print_line, print_report, with_notes};
 
 #[derive(Debug, Args)]
-pub struct Status {
+pub(crate) struct Status {
     name: String,
     #[command(flatten)]
     connection: Connection,
@@ -26,7 +26,7 @@ pub struct Status {
 }
 
 impl Status {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let (client, commands) = (self.connection.open().await?, self.connection.commands());
         let status = with_notes(async |notes| LinkStatus::fetch(&client, &self.name, notes).await).await?;
         if self.output.format.is_data() {
@@ -47,17 +47,17 @@ impl Status {
     }
 }
 
-pub fn print_findings(missing: &[Missing], warnings: &[LinkWarning]) -> Result<(), Failure> {
+pub(super) fn print_findings(missing: &[Missing], warnings: &[LinkWarning]) -> Result<(), Failure> {
     let missing: BTreeSet<&LinkWarning> = missing.iter().map(|one| &one.warning).collect_tree();
     print_warnings(&Vec::from_iter(warnings.iter().filter(|one| !missing.contains(one)).cloned()))?;
     print_section("Missing, so a promotion needs --force", &Vec::from_iter(missing.into_iter().map(warning_line)))
 }
 
-pub fn print_warnings(warnings: &[LinkWarning]) -> Result<(), Failure> {
+pub(super) fn print_warnings(warnings: &[LinkWarning]) -> Result<(), Failure> {
     print_section("Does not carry over", &Vec::from_iter(warnings.iter().map(warning_line)))
 }
 
-pub fn print_section(heading: &str, lines: &[String]) -> Result<(), Failure> {
+pub(super) fn print_section(heading: &str, lines: &[String]) -> Result<(), Failure> {
     if lines.is_empty() {
         return Ok(());
     }
@@ -66,7 +66,7 @@ pub fn print_section(heading: &str, lines: &[String]) -> Result<(), Failure> {
 }
 
 /// In records and in time.
-pub fn lag_cells(lag: Option<Lag>) -> [String; 2] {
+pub(super) fn lag_cells(lag: Option<Lag>) -> [String; 2] {
     [list(lag.map(|lag| lag.count)), list(lag.map(|lag| span(lag.ms)))]
 }
 

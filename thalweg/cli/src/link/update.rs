@@ -14,7 +14,7 @@ use crate::shared::output::note;
 
 #[derive(Debug, Args)]
 #[command(mut_arg("command_config", local_config))]
-pub struct Update {
+pub(crate) struct Update {
     name: String,
     #[command(flatten)]
     settings: Settings,
@@ -23,7 +23,7 @@ pub struct Update {
 }
 
 impl Update {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let (changes, login) = (self.settings.changes()?, self.settings.login()?);
         if changes == LinkChanges::default() && login.is_none() {
             return Err(Failure::usage("name a setting to change; see `thalweg link update --help`"));

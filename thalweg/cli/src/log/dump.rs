@@ -16,7 +16,7 @@ use super::segment::{FoundBatch, SegmentFile, Step, UNPACKED_BYTES_MAX};
 use crate::shared::output::buffered_stdout;
 
 #[derive(Debug, Args)]
-pub struct Dump {
+pub(crate) struct Dump {
     /// Files, or partition directories to dump all their segments; - reads a segment from standard input
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
@@ -35,7 +35,7 @@ pub struct Dump {
 }
 
 impl Dump {
-    pub fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self) -> Result<(), Failure> {
         let mut out = buffered_stdout();
         let mut left = self.count.unwrap_or(u64::MAX);
         for path in &self.paths {
@@ -234,7 +234,7 @@ fn print_record(out: &mut impl Write, header: &BatchHeader, record: &Record) -> 
     Ok(out.write_all(b"\n")?)
 }
 
-pub fn timestamp_type(header: &BatchHeader) -> &'static str {
+pub(super) fn timestamp_type(header: &BatchHeader) -> &'static str {
     match header.timestamp_type() {
         TimestampType::CreateTime => "CreateTime",
         TimestampType::LogAppendTime => "LogAppendTime",

@@ -11,7 +11,7 @@ use thalweg_wire::records::{ControlRecord, Record, Records};
 use super::segment::{FoundBatch, UNPACKED_BYTES_MAX};
 
 /// A batch, with its records if they are wanted.
-pub fn print_batch(out: &mut impl Write, batch: &FoundBatch, with_records: bool) -> Result<(), Failure> {
+pub(super) fn print_batch(out: &mut impl Write, batch: &FoundBatch, with_records: bool) -> Result<(), Failure> {
     let header = &batch.header;
     let mut value = json!({
         "base_offset": header.base_offset.0,
@@ -47,7 +47,7 @@ pub fn print_batch(out: &mut impl Write, batch: &FoundBatch, with_records: bool)
 }
 
 /// `name: number name: number`, as the other files are printed, or a line of text.
-pub fn print_line(out: &mut impl Write, line: &str) -> Result<(), Failure> {
+pub(super) fn print_line(out: &mut impl Write, line: &str) -> Result<(), Failure> {
     let words: Vec<&str> = line.split_ascii_whitespace().collect();
     let pair = |pair: &[&str]| {
         let [name, number] = pair else { return None };
@@ -61,7 +61,7 @@ pub fn print_line(out: &mut impl Write, line: &str) -> Result<(), Failure> {
 }
 
 /// Before what a file holds, where several are dumped.
-pub fn print_file(out: &mut impl Write, path: &std::path::Path) -> Result<(), Failure> {
+pub(super) fn print_file(out: &mut impl Write, path: &std::path::Path) -> Result<(), Failure> {
     print(out, &json!({ "file": path.display().to_string() }))
 }
 

@@ -7,14 +7,14 @@ use thalweg_admin::failure::Failure;
 
 /// An entry of an `.index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct IndexEntry {
+pub(super) struct IndexEntry {
     pub offset: i64,
     pub position: u64,
 }
 
 /// An entry of a `.timeindex`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TimeEntry {
+pub(super) struct TimeEntry {
     pub timestamp: i64,
     pub offset: i64,
 }
@@ -23,7 +23,7 @@ pub struct TimeEntry {
 ///
 /// # Errors
 /// Names the file; one that is too large to be of its kind is refused.
-pub fn read_small(path: &Path) -> Result<Vec<u8>, Failure> {
+pub(super) fn read_small(path: &Path) -> Result<Vec<u8>, Failure> {
     let refuse = |error: io::Error| match error.kind() {
         io::ErrorKind::NotFound => Failure::not_found(format!("there is no {}", path.display())),
         _ => Failure::failed(format!("cannot read {}: {error}", path.display())),
@@ -36,14 +36,14 @@ pub fn read_small(path: &Path) -> Result<Vec<u8>, Failure> {
 }
 
 /// A segment's base offset: its file's name.
-pub fn base_offset(path: &Path) -> Option<i64> {
+pub(super) fn base_offset(path: &Path) -> Option<i64> {
     let stem = path.file_stem()?.to_str()?;
     let digits = stem.len() == 20 && stem.bytes().all(|byte| byte.is_ascii_digit());
     digits.then(|| stem.parse().ok()).flatten()
 }
 
 /// Files with this extension in a directory, by name: segments by base offset.
-pub fn with_extension(dir: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
+pub(super) fn with_extension(dir: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
@@ -56,7 +56,7 @@ pub fn with_extension(dir: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
 }
 
 /// The entries of an `.index`. Kafka keeps the file of an active segment at its full size: zeros are no entries.
-pub fn index_entries(bytes: &[u8], base: i64) -> Vec<IndexEntry> {
+pub(super) fn index_entries(bytes: &[u8], base: i64) -> Vec<IndexEntry> {
     let entries = bytes.as_chunks::<8>().0.iter().take_while(|entry| entry.iter().any(|byte| *byte != 0));
     let word = |bytes: &[u8]| bytes.iter().fold(0i64, |value, byte| value << 8 | i64::from(*byte));
     entries
@@ -68,7 +68,7 @@ pub fn index_entries(bytes: &[u8], base: i64) -> Vec<IndexEntry> {
 }
 
 /// The entries of a `.timeindex`; zeros as in [`index_entries`].
-pub fn time_entries(bytes: &[u8], base: i64) -> Vec<TimeEntry> {
+pub(super) fn time_entries(bytes: &[u8], base: i64) -> Vec<TimeEntry> {
     let entries = bytes.as_chunks::<12>().0.iter().take_while(|entry| entry.iter().any(|byte| *byte != 0));
     entries
         .map(|entry| TimeEntry { timestamp: number(&entry[..8]), offset: base.saturating_add(number(&entry[8..])) })
@@ -76,7 +76,7 @@ pub fn time_entries(bytes: &[u8], base: i64) -> Vec<TimeEntry> {
 }
 
 /// A big-endian number of up to 8 bytes; shorter ones are unsigned.
-pub fn number(bytes: &[u8]) -> i64 {
+pub(super) fn number(bytes: &[u8]) -> i64 {
     bytes.iter().fold(0u64, |value, byte| value << 8 | u64::from(*byte)).cast_signed()
 }
 

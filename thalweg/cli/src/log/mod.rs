@@ -10,14 +10,14 @@ use clap::Subcommand;
 use thalweg_admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
-pub enum LogCommand {
+pub(crate) enum LogCommand {
     /// Print a .log, .index, .timeindex, .txnindex, .snapshot or checkpoint file
     Dump(dump::Dump),
     /// Check checksums, offsets and indexes of segments, partitions or whole log directories
     Verify(verify::Verify),
 }
 
-pub fn run(command: LogCommand) -> Result<(), Failure> {
+pub(crate) fn run(command: LogCommand) -> Result<(), Failure> {
     match command {
         LogCommand::Dump(verb) => verb.run(),
         LogCommand::Verify(verb) => verb.run(),

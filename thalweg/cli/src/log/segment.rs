@@ -8,7 +8,7 @@ use thalweg_common::file_argument;
 use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchHeader};
 
 /// Reads one batch after the other; holds one at a time.
-pub struct SegmentFile {
+pub(super) struct SegmentFile {
     input: BufReader<Box<dyn Read + Send>>,
     /// Unknown for standard input.
     len: Option<u64>,
@@ -16,14 +16,14 @@ pub struct SegmentFile {
 }
 
 /// A batch where it stands.
-pub struct FoundBatch {
+pub(super) struct FoundBatch {
     pub position: u64,
     pub header: BatchHeader,
     pub bytes: Bytes,
 }
 
 /// What comes next in a file.
-pub enum Step {
+pub(super) enum Step {
     Batch(FoundBatch),
     End,
     /// The file ends within a batch: a write that was not finished.
@@ -39,7 +39,7 @@ pub enum Step {
 }
 
 impl SegmentFile {
-    pub fn open(path: &Path) -> io::Result<SegmentFile> {
+    pub(super) fn open(path: &Path) -> io::Result<SegmentFile> {
         let file = file_argument::open_binary(path)?;
         let len = if file_argument::is_dash(path) { None } else { Some(path.metadata()?.len()) };
         Ok(SegmentFile { input: BufReader::with_capacity(256 << 10, file), len, position: 0 })
@@ -47,7 +47,7 @@ impl SegmentFile {
 
     /// # Errors
     /// The disk's.
-    pub fn next(&mut self) -> io::Result<Step> {
+    pub(super) fn next(&mut self) -> io::Result<Step> {
         let position = self.position;
         let left = self.len.map_or(u64::MAX, |len| len.saturating_sub(position));
         let mut bytes = Vec::new();
@@ -76,4 +76,4 @@ impl SegmentFile {
 }
 
 /// One batch may unpack to this at most.
-pub const UNPACKED_BYTES_MAX: usize = 256 << 20;
+pub(super) const UNPACKED_BYTES_MAX: usize = 256 << 20;

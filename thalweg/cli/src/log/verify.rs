@@ -20,7 +20,7 @@ use crate::shared::output::{Format, Output, Table, note, print_line, print_value
 #[derive(Debug, Args)]
 #[command(after_help = "Checks checksums, records, offsets, leader epochs and index entries. On a running node, the\n\
                         last batch may appear incomplete.")]
-pub struct Verify {
+pub(crate) struct Verify {
     /// Segments (.log), partition directories, or directories of partitions; - reads a segment from standard input
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
@@ -47,7 +47,7 @@ struct Report {
 }
 
 impl Verify {
-    pub fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self) -> Result<(), Failure> {
         let mut reports = Vec::new();
         for path in &self.paths {
             verify_path(path, &mut reports)?;

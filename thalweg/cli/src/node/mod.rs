@@ -6,12 +6,12 @@ use clap::Subcommand;
 use thalweg_admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
-pub enum NodeCommand {
+pub(crate) enum NodeCommand {
     /// Drain nodes, hand over their votes, unregister them and lock them out
     Remove(remove::Remove),
 }
 
-pub async fn run(command: NodeCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: NodeCommand) -> Result<(), Failure> {
     match command {
         NodeCommand::Remove(verb) => verb.run().await,
     }

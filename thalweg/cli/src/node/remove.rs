@@ -27,7 +27,7 @@ use crate::shared::watch_plan::{LineOptions, duration, line};
                         interruption. The exit code is 0 once the nodes are gone, also if they were gone before."
 )]
 #[command(mut_arg("timeout", |arg| arg.help("Give up after this time, in seconds or as 30m [default: no limit]")))]
-pub struct Remove {
+pub(crate) struct Remove {
     /// A broker id, an advertised HOST or HOST:PORT, or coordinator/ID
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<NodeName>,
@@ -38,7 +38,7 @@ pub struct Remove {
 }
 
 impl Remove {
-    pub async fn run(mut self) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self) -> Result<(), Failure> {
         let Some(limit) = self.connect.connection.take_timeout() else { return self.remove().await };
         let late = |_| Err(Failure::failed(format!("--timeout has passed; {CONTINUE}")));
         timeout(limit, self.remove()).await.unwrap_or_else(late)

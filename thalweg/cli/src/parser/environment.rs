@@ -14,13 +14,13 @@ use thalweg_node::config::environment::{is_service_link, variables};
 
 /// Treats empty variables as unset, keeps secrets in variables out of the help, and reads every path and listen address
 /// with [`values`].
-pub fn prepare(command: Command) -> Command {
+pub(crate) fn prepare(command: Command) -> Command {
     let is_empty = |name: &std::ffi::OsStr| std::env::var(name).is_ok_and(|value| value.trim().is_empty());
     with_shared_parsers(forget(command, &is_empty))
 }
 
 /// A warning about variables that look like node settings and that `verb` does not read.
-pub fn unread_variables(grammar: &Command, verb: &str) -> Option<String> {
+pub(crate) fn unread_variables(grammar: &Command, verb: &str) -> Option<String> {
     let (command, variables) = (grammar.find_subcommand(verb)?, variables());
     let reads = |name: &str| command.get_arguments().any(|arg| arg.get_env().is_some_and(|known| known == name));
     let is_for_nodes = |name: &str| {

@@ -74,7 +74,7 @@ const PATHS: &[(&str, &str, Role)] = &[
 ];
 
 /// Refuses `-` where it has no meaning, and for more than one input.
-pub fn check(mut command: &Command, mut matches: &ArgMatches) -> Result<(), Error> {
+pub(crate) fn check(mut command: &Command, mut matches: &ArgMatches) -> Result<(), Error> {
     let mut words = Vec::new();
     while let Some((name, inner)) = matches.subcommand()
         && let Some(verb) = command.find_subcommand(name)

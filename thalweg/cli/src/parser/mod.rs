@@ -1,8 +1,8 @@
 //! Rules for the whole command line: variables, files, spellings of other tools, and error messages.
 
-pub mod environment;
-pub mod files;
+pub(crate) mod environment;
+pub(crate) mod files;
 mod rpk;
-pub mod spellings;
-pub mod usage;
+pub(crate) mod spellings;
+pub(crate) mod usage;
 mod verbs;

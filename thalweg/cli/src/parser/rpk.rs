@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 /// The tip for a line that starts with a command of rpk. `words` starts with the program's name.
-pub fn tip(words: &[OsString]) -> Option<&'static str> {
+pub(super) fn tip(words: &[OsString]) -> Option<&'static str> {
     let starts_with = |command: &&str| {
         command.split(' ').enumerate().all(|(at, word)| words.get(at + 1).is_some_and(|typed| typed == word))
     };

@@ -16,7 +16,7 @@ use crate::shared::connection::Connection;
 ///
 /// # Errors
 /// The parser's, with a tip if the line has a foreign spelling that is not accepted.
-pub fn parse(mut grammar: Command, words: &[OsString]) -> Result<ArgMatches, Error> {
+pub(crate) fn parse(mut grammar: Command, words: &[OsString]) -> Result<ArgMatches, Error> {
     let mut words = words.to_vec();
     // Each round removes one foreign spelling and adds none.
     loop {

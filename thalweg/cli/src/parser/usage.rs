@@ -9,7 +9,7 @@ use thalweg_common::redact::messages::{password_in_address, presentable};
 use thalweg_common::text::{may_hold_secret, printable, printable_lines};
 
 /// Hides the argument that `error` quotes if it may be a secret. `words` is the command line, with the program's name.
-pub fn without_secrets(mut error: Error, words: &[OsString]) -> Error {
+pub(crate) fn without_secrets(mut error: Error, words: &[OsString]) -> Error {
     let argument = context(&error, ContextKind::InvalidArg);
     let is_near_secret = words.iter().skip(1).any(|word| word == "user")
         || words.iter().skip(1).any(|word| may_hold_secret(&word.to_string_lossy()));
@@ -67,7 +67,7 @@ fn presentable_error(mut error: Error) -> Error {
 }
 
 /// One text of `error`, such as the flag that it is about; empty if it has none.
-pub fn context(error: &Error, kind: ContextKind) -> &str {
+pub(crate) fn context(error: &Error, kind: ContextKind) -> &str {
     match error.get(kind) {
         Some(ContextValue::String(text)) => text.as_str(),
         _ => "",

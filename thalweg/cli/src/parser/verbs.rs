@@ -7,7 +7,7 @@ use clap::{Command, Error};
 
 use super::usage::context;
 
-pub fn with_tip(mut error: Error, grammar: &Command, words: &[OsString]) -> Error {
+pub(super) fn with_tip(mut error: Error, grammar: &Command, words: &[OsString]) -> Error {
     let (mut command, mut path) = (grammar, "thalweg".to_owned());
     for word in words.iter().skip(1) {
         let Some(next) = command.find_subcommand(word) else { break };

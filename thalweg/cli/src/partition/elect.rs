@@ -19,7 +19,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, note, print_line, print_value};
 
 #[derive(Debug, Args)]
-pub struct Elect {
+pub(crate) struct Elect {
     /// `topic` or `topic:0,3`; by default every partition without a leader. A tiered partition
     /// that is named and has no live replica comes back from the bucket
     #[arg(value_name = "TOPIC[:PARTITIONS]")]
@@ -60,7 +60,7 @@ struct Election {
 }
 
 impl Elect {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let Plan { elections, mut impossible, without_replicas } = self.plan(&admin).await?;
         let mut revivals = from_bucket::plan(&admin, &without_replicas, self.broker).await?;

@@ -15,7 +15,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, note, print_value};
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     /// `topic` or `topic:0,3`; by default every partition
     #[arg(value_name = "TOPIC[:PARTITIONS]")]
     selections: Vec<Selection>,
@@ -32,7 +32,7 @@ pub struct List {
 }
 
 impl List {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let selected = if self.selections.is_empty() { None } else { Some(existing(&admin, &self.selections).await?) };
 

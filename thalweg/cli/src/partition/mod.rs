@@ -16,7 +16,7 @@ use thalweg_client::{Metadata, PartitionInfo};
 use thalweg_model::TopicPartition;
 
 #[derive(Debug, Subcommand)]
-pub enum PartitionCommand {
+pub(crate) enum PartitionCommand {
     /// List partitions with their replicas and moves in progress
     List(list::List),
     /// Move partitions to other brokers, change their replica count, or cancel moves
@@ -31,7 +31,7 @@ pub enum PartitionCommand {
     Rebuild(rebuild::Rebuild),
 }
 
-pub async fn run(command: PartitionCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: PartitionCommand) -> Result<(), Failure> {
     match command {
         PartitionCommand::List(verb) => verb.run().await,
         PartitionCommand::Move(verb) => verb.run().await,

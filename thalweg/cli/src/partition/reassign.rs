@@ -17,7 +17,7 @@ use crate::shared::outage::read_with_retries;
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
-pub struct Move {
+pub(crate) struct Move {
     /// `topic` or `topic:0,3`
     #[arg(required = true, value_name = "TOPIC[:PARTITIONS]")]
     selections: Vec<Selection>,
@@ -35,7 +35,7 @@ pub struct Move {
 }
 
 impl Move {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let target = (!self.cancel).then(|| self.to.iter().copied().map(NodeId).collect::<Vec<_>>());
         let mut wanted = BTreeMap::new();

@@ -10,7 +10,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{note, print_line};
 
 #[derive(Debug, Args)]
-pub struct Rebuild {
+pub(crate) struct Rebuild {
     /// `topic` or `topic:0,3`
     #[arg(required = true, value_name = "TOPIC[:PARTITIONS]")]
     selections: Vec<Selection>,
@@ -24,7 +24,7 @@ pub struct Rebuild {
 }
 
 impl Rebuild {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let (admin, node) = (self.connection.open().await?.admin(), NodeId(self.broker));
         let selected = existing(&admin, &self.selections).await?;
         for tp in &selected {

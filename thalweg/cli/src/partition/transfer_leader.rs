@@ -17,7 +17,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
-pub struct TransferLeader {
+pub(crate) struct TransferLeader {
     /// `topic` or `topic:0,3`
     #[arg(required = true, value_name = "TOPIC[:PARTITIONS]")]
     selections: Vec<Selection>,
@@ -29,7 +29,7 @@ pub struct TransferLeader {
 }
 
 impl TransferLeader {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let selected: Vec<TopicPartition> = existing(&admin, &self.selections).await?.into_iter().collect();
         if let Some(to) = self.to.map(NodeId) {

@@ -20,7 +20,7 @@ use crate::shared::stop::Stop;
     after_help = "Decompresses and counts records without printing them. Stops at the end offsets found at the\n\
                         start."
 )]
-pub struct Consume {
+pub(crate) struct Consume {
     topic: String,
     /// Stop after this many records
     #[arg(short = 'n', long, visible_alias = "num-records", value_name = "N")]
@@ -39,7 +39,7 @@ struct Counted {
 }
 
 impl Consume {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let topic = client.topic(&self.topic, false).await?;
         let logs = client.admin().topic_ends(&topic, Isolation::ReadUncommitted).await?;

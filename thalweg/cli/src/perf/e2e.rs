@@ -23,7 +23,7 @@ use crate::shared::producer_options::AcksName;
     after_help = "Produces to and consumes from partition 0 in one process, so one clock measures the latency.\n\
                         Creates the topic if needed."
 )]
-pub struct EndToEnd {
+pub(crate) struct EndToEnd {
     topic: String,
     /// Number of records
     #[arg(short = 'n', long, visible_alias = "num-records", default_value_t = 1_000, value_name = "N")]
@@ -44,7 +44,7 @@ pub struct EndToEnd {
 }
 
 impl EndToEnd {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         client.fetch_topic(&self.topic, true).await?;
         let tp = topic_partition(&self.topic, 0)?;

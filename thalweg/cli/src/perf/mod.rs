@@ -10,7 +10,7 @@ use clap::Subcommand;
 use thalweg_admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
-pub enum PerfCommand {
+pub(crate) enum PerfCommand {
     /// Measure produce throughput and acknowledgement latency
     Produce(produce::Produce),
     /// Measure consume throughput over a whole topic
@@ -19,7 +19,7 @@ pub enum PerfCommand {
     E2e(e2e::EndToEnd),
 }
 
-pub async fn run(command: PerfCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: PerfCommand) -> Result<(), Failure> {
     match command {
         PerfCommand::Produce(verb) => verb.run().await,
         PerfCommand::Consume(verb) => verb.run().await,

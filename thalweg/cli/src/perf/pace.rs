@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 /// A steady rate, or none.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub(super) struct Pace {
     started: Instant,
     /// Records per second; 0 for as fast as it goes.
     rate: u64,
 }
 
 impl Pace {
-    pub fn new(started: Instant, rate: u64) -> Pace {
+    pub(super) fn new(started: Instant, rate: u64) -> Pace {
         Pace { started, rate }
     }
 
@@ -25,7 +25,7 @@ impl Pace {
     ///
     /// That is when it was due, also if the sender was held up by the records before: otherwise a cluster that stalls
     /// would be asked less often just while it is slow. What the timer comes too late is not the cluster's fault.
-    pub async fn wait(&self, number: u64) -> Instant {
+    pub(super) async fn wait(&self, number: u64) -> Instant {
         let now = Instant::now();
         if self.rate == 0 {
             return now;

@@ -19,7 +19,7 @@ use crate::shared::stop::Stop;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Values are random, incompressible bytes. Creates the topic if needed.")]
-pub struct Produce {
+pub(crate) struct Produce {
     topic: String,
     /// Number of records
     #[arg(short = 'n', long, visible_alias = "num-records", default_value_t = 100_000, value_name = "N")]
@@ -60,7 +60,7 @@ struct Tally {
 }
 
 impl Produce {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         client.fetch_topic(&self.topic, true).await?;
         let acks = self.acks.acks();
@@ -188,7 +188,7 @@ async fn count(mut queue: mpsc::Receiver<(Instant, Delivery)>, latencies: Latenc
 }
 
 /// Random bytes: a codec finds nothing in them, and values differ.
-pub fn values(size: usize) -> Vec<Bytes> {
+pub(super) fn values(size: usize) -> Vec<Bytes> {
     let value = |_| {
         let mut bytes = vec![0; size];
         rand::Rng::fill_bytes(&mut rand::rng(), &mut bytes);

@@ -11,11 +11,11 @@ use crate::shared::output::{Format, Table, print_line, print_value};
 
 /// Latencies in microseconds, up to a minute, with three digits.
 #[derive(Debug)]
-pub struct Latencies(Histogram<u64>);
+pub(super) struct Latencies(Histogram<u64>);
 
 /// The final summary.
 #[derive(Debug)]
-pub struct Summary {
+pub(super) struct Summary {
     pub record_count: u64,
     pub failed_count: u64,
     pub byte_count: u64,
@@ -33,21 +33,21 @@ pub struct Summary {
 impl Latencies {
     /// # Errors
     /// Never for these bounds.
-    pub fn new() -> Result<Latencies, Failure> {
+    pub(super) fn new() -> Result<Latencies, Failure> {
         let histogram = Histogram::new_with_bounds(1, MINUTE_US, 3);
         histogram.map(Latencies).map_err(|error| Failure::failed(error.to_string()))
     }
 
-    pub fn record(&mut self, latency: Duration) {
+    pub(super) fn record(&mut self, latency: Duration) {
         self.0.saturating_record(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX).max(1));
     }
 
     /// In milliseconds.
-    pub fn at(&self, quantile: f64) -> f64 {
+    pub(super) fn at(&self, quantile: f64) -> f64 {
         self.0.value_at_quantile(quantile) as f64 / 1_000.0
     }
 
-    pub fn max(&self) -> f64 {
+    pub(super) fn max(&self) -> f64 {
         self.0.max() as f64 / 1_000.0
     }
 
@@ -57,7 +57,7 @@ impl Latencies {
 }
 
 impl Summary {
-    pub fn print(&self, format: Format) -> Result<(), Failure> {
+    pub(super) fn print(&self, format: Format) -> Result<(), Failure> {
         let seconds = self.took.as_secs_f64().max(1e-9);
         let rate = self.record_count as f64 / seconds;
         let throughput = self.byte_count as f64 / seconds;

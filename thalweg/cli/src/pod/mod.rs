@@ -8,7 +8,7 @@ use clap::Subcommand;
 use thalweg_admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
-pub enum PodCommand {
+pub(crate) enum PodCommand {
     /// Wait for SIGTERM without running a node, so that other commands can use its volume
     Idle,
     /// Remove the nodes that a release loses with its new size
@@ -17,7 +17,7 @@ pub enum PodCommand {
     Secrets(Box<secrets::Secrets>),
 }
 
-pub async fn run(command: PodCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: PodCommand) -> Result<(), Failure> {
     match command {
         PodCommand::Idle => idle::run().await,
         PodCommand::ScaleDown(verb) => verb.run().await,

@@ -12,7 +12,7 @@ use thalweg_admin::failure::Failure;
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
-pub struct ScaleDown {
+pub(crate) struct ScaleDown {
     /// The host of broker {id}
     #[arg(long, value_name = "PATTERN")]
     hosts: String,
@@ -41,7 +41,7 @@ struct Size {
 }
 
 impl ScaleDown {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let from = match self.from {
             Some(size) => size,
             None => self.unrecorded_size().await,

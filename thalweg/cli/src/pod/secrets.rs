@@ -23,7 +23,7 @@ use crate::shared::security_dir::{PASSWORD, SecurityDir};
 use crate::shared::stop::Stop;
 
 #[derive(Debug, Args)]
-pub struct Secrets {
+pub(crate) struct Secrets {
     /// The mounted Secret
     #[arg(long, value_name = "DIR")]
     from: PathBuf,
@@ -41,7 +41,7 @@ pub struct Secrets {
 }
 
 impl Secrets {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let failed = |cause: anyhow::Error| Failure::failed(format!("{cause:#}"));
         let mut stop = Stop::listen().context("cannot listen for signals").map_err(failed)?;
         let config = NodeConfig::read(self.config.as_deref(), self.overrides.clone()).map_err(failed)?;

@@ -14,7 +14,7 @@ use crate::shared::connection::split_listener_names;
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
-pub struct Create {
+pub(crate) struct Create {
     /// 1 to 64 of a-z, A-Z, 0-9, '_', '-'
     name: String,
     /// Broker addresses, host:port, comma-separated
@@ -44,7 +44,7 @@ pub struct Create {
 }
 
 impl Create {
-    pub fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self) -> Result<(), Failure> {
         check_name(&self.name)?;
         let mut profiles = Profiles::read()?;
         if profiles.profiles.contains_key(&self.name) && !self.replace {

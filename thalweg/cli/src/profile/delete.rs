@@ -8,14 +8,14 @@ use crate::shared::connection::profiles::{Profiles, profile_path};
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
-pub struct Delete {
+pub(crate) struct Delete {
     name: String,
     #[command(flatten)]
     confirm: Confirm,
 }
 
 impl Delete {
-    pub fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self) -> Result<(), Failure> {
         Profiles::read()?.find(Some(&self.name))?;
         self.confirm.ask_if_typed(&[format!("This deletes profile {} with its addresses and login.", self.name)])?;
         // The file may have changed during the question.

@@ -7,13 +7,13 @@ use crate::shared::connection::profiles::Profiles;
 use crate::shared::output::{Output, Table, print_value};
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     #[command(flatten)]
     output: Output,
 }
 
 impl List {
-    pub fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self) -> Result<(), Failure> {
         let profiles = Profiles::read()?;
         if self.output.format.is_data() {
             let entries = profiles.profiles.keys().map(|name| profiles.value(name)).collect();

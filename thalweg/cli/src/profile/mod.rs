@@ -10,7 +10,7 @@ use clap::Subcommand;
 use thalweg_admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
-pub enum ProfileCommand {
+pub(crate) enum ProfileCommand {
     /// Create a profile and make it current
     Create(Box<create::Create>),
     /// List profiles; a star marks the one in use
@@ -24,7 +24,7 @@ pub enum ProfileCommand {
     Delete(delete::Delete),
 }
 
-pub fn run(command: ProfileCommand) -> Result<(), Failure> {
+pub(crate) fn run(command: ProfileCommand) -> Result<(), Failure> {
     match command {
         ProfileCommand::Create(verb) => verb.run(),
         ProfileCommand::List(verb) => verb.run(),

@@ -7,12 +7,12 @@ use crate::shared::connection::profiles::{Profiles, profile_path};
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
-pub struct Use {
+pub(crate) struct Use {
     name: String,
 }
 
 impl Use {
-    pub fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self) -> Result<(), Failure> {
         let mut profiles = Profiles::read()?;
         profiles.find(Some(&self.name))?;
         profiles.current = Some(self.name.clone());

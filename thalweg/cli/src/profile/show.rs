@@ -7,7 +7,7 @@ use crate::shared::connection::profiles::Profiles;
 use crate::shared::output::{Output, Table, print_value};
 
 #[derive(Debug, Args)]
-pub struct Show {
+pub(crate) struct Show {
     /// The profile [default: the current one]
     name: Option<String>,
     #[command(flatten)]
@@ -15,7 +15,7 @@ pub struct Show {
 }
 
 impl Show {
-    pub fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self) -> Result<(), Failure> {
         let profiles = Profiles::read()?;
         let Some((name, profile)) = profiles.find(self.name.as_deref())? else {
             return Err(Failure::not_found("no profile is in use; see `thalweg profile create --help`"));

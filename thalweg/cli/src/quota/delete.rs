@@ -9,7 +9,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output;
 
 #[derive(Debug, Args)]
-pub struct Delete {
+pub(crate) struct Delete {
     #[command(flatten)]
     entity: Entity,
     /// The limit on produced bytes
@@ -26,7 +26,7 @@ pub struct Delete {
 }
 
 impl Delete {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let entity = self.entity.checked()?;
         let admin = self.connection.open().await?.admin();
         let is_named = [self.produce, self.fetch, self.request_time];

@@ -7,7 +7,7 @@ use thalweg_client::admin::quota::QuotaEntity;
 
 #[derive(Debug, Args)]
 #[group(required = true)]
-pub struct Entity {
+pub(super) struct Entity {
     /// This user; clients without a login are ANONYMOUS
     #[arg(long, value_name = "NAME", conflicts_with = "default_user")]
     user: Option<String>,
@@ -23,7 +23,7 @@ pub struct Entity {
 }
 
 impl Entity {
-    pub fn checked(&self) -> Result<QuotaEntity, Failure> {
+    pub(super) fn checked(&self) -> Result<QuotaEntity, Failure> {
         let entity = QuotaEntity {
             user: entity_name(self.user.clone(), self.default_user),
             client_id: entity_name(self.client_id.clone(), self.default_client_id),

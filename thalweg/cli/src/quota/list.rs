@@ -12,7 +12,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{self, Output, Table};
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     /// List the users that quotas have paused in the last ten minutes instead
     #[arg(long)]
     throttled: bool,
@@ -23,7 +23,7 @@ pub struct List {
 }
 
 impl List {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         if self.throttled {
             return self.list_throttled().await;
         }

@@ -11,7 +11,7 @@ use thalweg_client::admin::quota::QuotaKey;
 use thalweg_common::format;
 
 #[derive(Debug, Subcommand)]
-pub enum QuotaCommand {
+pub(crate) enum QuotaCommand {
     /// Set limits, which each broker enforces separately; other limits of the quota stay
     Set(set::Set),
     /// List quotas
@@ -20,7 +20,7 @@ pub enum QuotaCommand {
     Delete(delete::Delete),
 }
 
-pub async fn run(command: QuotaCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: QuotaCommand) -> Result<(), Failure> {
     match command {
         QuotaCommand::Set(verb) => verb.run().await,
         QuotaCommand::List(verb) => verb.run().await,

@@ -9,7 +9,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output;
 
 #[derive(Debug, Args)]
-pub struct Set {
+pub(crate) struct Set {
     #[command(flatten)]
     entity: Entity,
     #[command(flatten)]
@@ -33,7 +33,7 @@ struct Limits {
 }
 
 impl Set {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let entity = self.entity.checked()?;
         quota::check_new(&entity)?;
         let limits = [self.limits.produce, self.limits.fetch, self.limits.request_time];

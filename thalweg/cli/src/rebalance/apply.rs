@@ -15,7 +15,7 @@ use crate::shared::output::{note, with_notes};
 use crate::shared::watch_plan::watch;
 
 #[derive(Debug, Args)]
-pub struct Apply {
+pub(crate) struct Apply {
     /// A file from `thalweg rebalance plan`, or the JSON of kafka-reassign-partitions; - for standard input
     #[arg(value_name = "FILE", default_value = "thalweg-plan.json")]
     file: PathBuf,
@@ -32,7 +32,7 @@ enum Input {
 }
 
 impl Apply {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let name = input_name(&self.file);
         let text = text_file::read_at_most(&self.file, PLAN_BYTES_MAX).map_err(|error| {
             let create = self.connection.commands().line("rebalance plan");

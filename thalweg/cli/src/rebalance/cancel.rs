@@ -8,13 +8,13 @@ use crate::shared::connection::Connection;
 use crate::shared::output::with_notes;
 
 #[derive(Debug, Args)]
-pub struct Cancel {
+pub(crate) struct Cancel {
     #[command(flatten)]
     connection: Connection,
 }
 
 impl Cancel {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         with_notes(async |notes| cancel(&admin, notes).await).await
     }

@@ -11,7 +11,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, note, print_value};
 
 #[derive(Debug, Args)]
-pub struct History {
+pub(crate) struct History {
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
@@ -19,7 +19,7 @@ pub struct History {
 }
 
 impl History {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let brokers = admin.placement().await?.brokers;
         let mut answer = Ok(Vec::new());

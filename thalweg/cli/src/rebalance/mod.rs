@@ -10,7 +10,7 @@ use clap::Subcommand;
 use thalweg_admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
-pub enum RebalanceCommand {
+pub(crate) enum RebalanceCommand {
     /// Compute a plan and write it to a file; the cluster is not changed
     Plan(plan::Plan),
     /// Apply a plan from a file
@@ -23,7 +23,7 @@ pub enum RebalanceCommand {
     History(history::History),
 }
 
-pub async fn run(command: RebalanceCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: RebalanceCommand) -> Result<(), Failure> {
     match command {
         RebalanceCommand::Plan(verb) => verb.run().await,
         RebalanceCommand::Apply(verb) => verb.run().await,

@@ -19,7 +19,7 @@ use crate::shared::output::{Output, Table, note, print_line, print_report, with_
 use crate::shared::watch_plan::duration;
 
 #[derive(Debug, Args)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// The goals to balance for
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Goal::ALL.map(GoalValue))]
     goals: Vec<GoalValue>,
@@ -36,7 +36,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let goals: Vec<Goal> = self.goals.iter().map(|goal| goal.0).collect();
         let with_traffic = goals.contains(&Goal::Traffic);

@@ -10,7 +10,7 @@ use crate::shared::output::{Output, Table, note, print_line, print_report};
 use crate::shared::watch_plan::{self, LineOptions, watch};
 
 #[derive(Debug, Args)]
-pub struct Status {
+pub(crate) struct Status {
     /// Show progress until the plan ends
     #[arg(long)]
     watch: bool,
@@ -21,7 +21,7 @@ pub struct Status {
 }
 
 impl Status {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let report = admin.placement().await?;
         if self.output.format.is_data() && !(self.watch && report.plan.is_some()) {

@@ -12,7 +12,7 @@ use crate::shared::output::{Output, note, print_line, print_value};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Prints each field that breaks a rule, and then exits with 1. Registers nothing.")]
-pub struct Check {
+pub(crate) struct Check {
     subject: String,
     #[command(flatten)]
     file: SchemaFile,
@@ -26,7 +26,7 @@ pub struct Check {
 }
 
 impl Check {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let definition = self.file.read()?;
         let client = self.target.open().await?;
         let subject = shell_word(&self.subject);

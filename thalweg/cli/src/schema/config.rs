@@ -12,7 +12,7 @@ use super::Target;
 use crate::shared::output::{Output, Table, note, print_value};
 
 #[derive(Debug, Args)]
-pub struct Config {
+pub(crate) struct Config {
     /// [default: the whole registry]
     subject: Option<String>,
     /// Set the level; default removes the setting
@@ -40,7 +40,7 @@ struct Setting {
 }
 
 impl Config {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.target.open().await?;
         let mut changes = [(&LEVEL, &self.compatibility), (&MODE, &self.mode)];
         // READONLY also refuses a change of the level.

@@ -16,7 +16,7 @@ use crate::shared::output::note;
 #[command(
     after_help = "Without --permanent the deletion is soft: the versions are hidden, and their records stay readable."
 )]
-pub struct Delete {
+pub(crate) struct Delete {
     subject: String,
     /// Only this version: a number, or latest
     #[arg(long, alias = "schema-version")]
@@ -31,7 +31,7 @@ pub struct Delete {
 }
 
 impl Delete {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.target.open().await?;
         // `latest` is resolved once, because it means another version after the soft deletion.
         let versions = match self.version {

@@ -13,7 +13,7 @@ use thalweg_schema::limits::SCHEMA_BYTES_MAX;
 use thalweg_schema_registry::client::{Definition, Reference};
 
 #[derive(Debug, Args)]
-pub struct SchemaFile {
+pub(super) struct SchemaFile {
     /// The schema, a version saved from a registry, or - for stdin
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -26,7 +26,7 @@ pub struct SchemaFile {
 }
 
 impl SchemaFile {
-    pub fn read(&self) -> Result<Definition, Failure> {
+    pub(super) fn read(&self) -> Result<Definition, Failure> {
         let name = input_name(&self.file);
         // UTF-16 doubles the size. The registry applies the exact limit.
         let text = text_file::read_at_most(&self.file, 2 * SCHEMA_BYTES_MAX as u64 + 2);

@@ -12,7 +12,7 @@ use super::Target;
 use crate::shared::output::{Output, note, print_line, print_value, stdout};
 
 #[derive(Debug, Args)]
-pub struct Get {
+pub(crate) struct Get {
     #[arg(required_unless_present = "id")]
     subject: Option<String>,
     /// A number, or latest
@@ -31,7 +31,7 @@ pub struct Get {
 }
 
 impl Get {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.target.open().await?;
         let (id, version, definition) = match self.id {
             Some(id) => (id, None, client.schema(id).await?),

@@ -25,7 +25,7 @@ use crate::shared::stop::Stop;
     after_help = "Copies ids, versions, references, soft deletions and compatibility levels. Changes nothing if an\n\
                         id or version has another meaning here. Run it again to copy new versions, or after a failure."
 )]
-pub struct Import {
+pub(crate) struct Import {
     /// The URL of the registry to copy
     #[arg(long, value_name = "URL")]
     from: String,
@@ -54,7 +54,7 @@ pub struct Import {
 }
 
 impl Import {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let import = import::Import::new(self.source()?, self.target.open().await?);
         let plan = with_progress(&import, "read", import.plan()).await?;
         let mut outcome = None;

@@ -12,7 +12,7 @@ use super::Target;
 use crate::shared::output::{Output, Table, print_value};
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     /// List the versions of these subjects; --format wide lists those of all
     #[arg(value_name = "SUBJECT")]
     subjects: Vec<String>,
@@ -31,7 +31,7 @@ struct Row {
 }
 
 impl List {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.target.open().await?;
         let mut subjects = self.subjects.clone();
         if subjects.is_empty() {

@@ -17,7 +17,7 @@ use crate::shared::connection::Connection;
 use crate::shared::registry::RegistryOptions;
 
 #[derive(Debug, Subcommand)]
-pub enum SchemaCommand {
+pub(crate) enum SchemaCommand {
     /// List subjects, or the versions of some
     #[command(alias = "ls")]
     List(list::List),
@@ -53,7 +53,7 @@ impl Target {
     }
 }
 
-pub async fn run(command: SchemaCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: SchemaCommand) -> Result<(), Failure> {
     match command {
         SchemaCommand::List(verb) => verb.run().await,
         SchemaCommand::Get(verb) => verb.run().await,

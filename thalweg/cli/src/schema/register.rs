@@ -11,7 +11,7 @@ use super::file::SchemaFile;
 use crate::shared::output::{Output, note, print_line, print_value};
 
 #[derive(Debug, Args)]
-pub struct Register {
+pub(crate) struct Register {
     /// TOPIC-value or TOPIC-key, for the usual serializers
     subject: String,
     #[command(flatten)]
@@ -26,7 +26,7 @@ pub struct Register {
 }
 
 impl Register {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let definition = self.file.read()?;
         let client = self.target.open().await?;
         let subject = shell_word(&self.subject);

@@ -10,7 +10,7 @@ use crate::shared::connection::profiles::{self, Profiles};
 use crate::shared::security_dir::SecurityDir;
 
 #[derive(Debug, Args)]
-pub struct Init {
+pub(crate) struct Init {
     #[command(flatten)]
     location: Location,
     /// The first node's name or address, as other machines reach it [default: a node on 127.0.0.1 only]
@@ -28,7 +28,7 @@ pub struct Init {
 }
 
 impl Init {
-    pub fn run(self) -> Result<String> {
+    pub(crate) fn run(self) -> Result<String> {
         let dir = SecurityDir::at(&self.location.dir)?;
         let needs_profile = !self.no_profile && !self.has_profile(&dir)?;
         let had_authority = dir.has("ca.pem");

@@ -11,7 +11,7 @@ use crate::shared::security_dir::{DAY, LIFETIME_DAYS, SecurityDir};
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("holder").required(true).multiple(true)))]
-pub struct Issue {
+pub(crate) struct Issue {
     #[command(flatten)]
     location: Location,
     /// For a client, the principal User:CN=NAME; writes NAME.pem with the certificate and its key
@@ -41,7 +41,7 @@ pub struct Issue {
 }
 
 impl Issue {
-    pub fn run(self) -> Result<String> {
+    pub(crate) fn run(self) -> Result<String> {
         let (dir, out) = (SecurityDir::at(&self.location.dir)?, SecurityDir::at(&self.out)?);
         let (name, subject) = match (&self.client, &self.admin) {
             (Some(name), _) if ["ca", "node", "admin"].contains(&name.as_str()) => {

@@ -12,7 +12,7 @@ use clap::{Args, Subcommand};
 use thalweg_admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
-pub enum SecurityCommand {
+pub(crate) enum SecurityCommand {
     /// Create a CA, an administrator, node configurations, client settings and a profile
     ///
     /// Existing files are kept. To use your own CA, first put ca.pem and ca.key into the directory. To secure a running cluster,
@@ -38,7 +38,7 @@ struct Location {
     dir: PathBuf,
 }
 
-pub async fn run(command: SecurityCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: SecurityCommand) -> Result<(), Failure> {
     let report = match command {
         SecurityCommand::Init(verb) => verb.run(),
         SecurityCommand::Issue(verb) => verb.run(),

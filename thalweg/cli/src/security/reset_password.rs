@@ -18,7 +18,7 @@ use crate::shared::new_password::NewPassword;
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
-pub struct ResetPassword {
+pub(crate) struct ResetPassword {
     #[command(flatten)]
     new: NewPassword,
     /// Close the user's open connections at once, and not after the brokers' grace
@@ -29,7 +29,7 @@ pub struct ResetPassword {
 }
 
 impl ResetPassword {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         self.new.check_name()?;
         let password = self.new.read_or_generate()?;
         let coordinators = self.connect.find().await.map_err(|failure| {

@@ -12,7 +12,7 @@ use crate::shared::output::note;
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("holder").required(true))]
-pub struct Revoke {
+pub(crate) struct Revoke {
     /// The broker; its node stops. For a coordinator, use `thalweg coordinator remove`
     #[arg(long, group = "holder", value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     broker_id: Option<i32>,
@@ -26,7 +26,7 @@ pub struct Revoke {
 }
 
 impl Revoke {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let coordinators = self.connect.find().await?;
         let (name, holder) = match (self.broker_id, self.admin.unwrap_or_default()) {
             (Some(id), _) => (format!("broker {id}"), Holder::BrokerId(id)),

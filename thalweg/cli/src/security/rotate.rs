@@ -10,7 +10,7 @@ use crate::shared::confirm::Confirm;
 use crate::shared::security_dir::SecurityDir;
 
 #[derive(Debug, Args)]
-pub struct RotateCa {
+pub(crate) struct RotateCa {
     /// The step to take, in this order
     step: Step,
     #[command(flatten)]
@@ -30,7 +30,7 @@ enum Step {
 }
 
 impl RotateCa {
-    pub fn run(self) -> Result<String> {
+    pub(crate) fn run(self) -> Result<String> {
         let dir = SecurityDir::at(&self.location.dir)?;
         let next = SecurityDir::at(&dir.file("next"))?;
         if !next.has("ca.pem") {

@@ -3,7 +3,7 @@
 use clap::Args;
 
 #[derive(Debug, Args)]
-pub struct AcceptedOutage {
+pub(crate) struct AcceptedOutage {
     /// Accept the outage of these topics if they have too few replicas to avoid it; comma-separated, or '*' for all
     #[arg(long = "accept-outage", value_name = "TOPICS", value_delimiter = ',')]
     pub topics: Vec<String>,

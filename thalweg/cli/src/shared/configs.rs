@@ -11,7 +11,7 @@ use super::output::{Table, note};
 /// At least one change of a configuration.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
-pub struct Changes {
+pub(crate) struct Changes {
     /// Set a value, such as retention.ms=7d; may be repeated
     #[arg(short = 'c', long = "set", visible_aliases = ["config", "topic-config"], alias = "add-config", value_parser = setting, value_name = "KEY=VALUE")]
     set: Vec<(String, String)>,
@@ -27,7 +27,7 @@ pub struct Changes {
 }
 
 impl Changes {
-    pub fn list(&self) -> Vec<ConfigChange> {
+    pub(crate) fn list(&self) -> Vec<ConfigChange> {
         let pair = |make: fn(String, String) -> ConfigChange| {
             move |(key, value): &(String, String)| make(key.clone(), value.clone())
         };
@@ -44,7 +44,7 @@ fn list_item(text: &str) -> Result<(String, String), String> {
 }
 
 /// The settings as a table: all of them, or those that are not at their default.
-pub fn print_configs(configs: &[ConfigEntry], all: bool) -> Result<(), Failure> {
+pub(crate) fn print_configs(configs: &[ConfigEntry], all: bool) -> Result<(), Failure> {
     let mut table = Table::new(&["CONFIG", "VALUE", "SOURCE"]);
     let mut hidden_count = 0;
     for entry in configs {
@@ -67,10 +67,10 @@ pub fn print_configs(configs: &[ConfigEntry], all: bool) -> Result<(), Failure> 
     Ok(())
 }
 
-pub fn warn_if_ignored(key: &str, value: &str) {
+pub(crate) fn warn_if_ignored(key: &str, value: &str) {
     ignored_warning(key, value).iter().for_each(|warning| note(warning));
 }
 
-pub fn warn_of_ignored_changes(changes: &[ConfigChange]) {
+pub(crate) fn warn_of_ignored_changes(changes: &[ConfigChange]) {
     ignored_warnings(changes).for_each(|warning| note(&warning));
 }

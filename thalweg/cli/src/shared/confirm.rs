@@ -10,19 +10,19 @@ use thalweg_common::file_argument;
 use super::{output, typed};
 
 #[derive(Clone, Debug, Default, Args)]
-pub struct Confirm {
+pub(crate) struct Confirm {
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
 
 impl Confirm {
-    pub fn is_given(&self) -> bool {
+    pub(crate) fn is_given(&self) -> bool {
         self.yes
     }
 
     /// Whether [`Confirm::ask_if_typed`] asks. A script is spared the requests that only the question needs.
-    pub fn will_ask(&self) -> bool {
+    pub(crate) fn will_ask(&self) -> bool {
         !self.yes && !file_argument::is_input_taken() && typed::is_typed()
     }
 
@@ -30,7 +30,7 @@ impl Confirm {
     ///
     /// # Errors
     /// The answer is not `yes`.
-    pub fn ask_if_typed(&self, losses: &[String]) -> Result<(), Failure> {
+    pub(crate) fn ask_if_typed(&self, losses: &[String]) -> Result<(), Failure> {
         if losses.is_empty() || !self.will_ask() {
             return Ok(());
         }
@@ -40,7 +40,7 @@ impl Confirm {
 
     /// # Errors
     /// The answer is not `yes`, or there is no terminal to ask on.
-    pub fn ask(&self) -> Result<(), Failure> {
+    pub(crate) fn ask(&self) -> Result<(), Failure> {
         if self.yes {
             return Ok(());
         }
@@ -61,7 +61,7 @@ impl Confirm {
 }
 
 /// Makes questions name the cluster, which a profile or a variable may have chosen unnoticed.
-pub fn name_cluster(addresses: String) {
+pub(crate) fn name_cluster(addresses: String) {
     CLUSTER.get_or_init(|| addresses);
 }
 

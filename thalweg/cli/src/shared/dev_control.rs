@@ -10,7 +10,7 @@ use std::{fs, thread};
 use anyhow::{Context, Result, bail};
 
 /// What was asked, and where the answer goes.
-pub struct Asked {
+pub(crate) struct Asked {
     pub node: u16,
     pub answer: Sender<Result<Duration, String>>,
 }
@@ -19,7 +19,7 @@ pub struct Asked {
 ///
 /// # Errors
 /// The socket cannot be made.
-pub fn listen(data_dir: &Path, ask: impl Fn(Asked) -> bool + Send + 'static) -> Result<()> {
+pub(crate) fn listen(data_dir: &Path, ask: impl Fn(Asked) -> bool + Send + 'static) -> Result<()> {
     let path = socket(data_dir);
     match fs::remove_file(&path) {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error).context(path.display().to_string()),
@@ -61,7 +61,7 @@ fn answer(mut stream: &UnixStream, ask: &impl Fn(Asked) -> bool) -> std::io::Res
 ///
 /// # Errors
 /// No such cluster runs here, or the node did not come back.
-pub fn restart(data_dir: &Path, node: u16) -> Result<Duration> {
+pub(crate) fn restart(data_dir: &Path, node: u16) -> Result<Duration> {
     let path = socket(data_dir);
     let mut stream = UnixStream::connect(&path).with_context(|| {
         format!(
@@ -81,7 +81,7 @@ pub fn restart(data_dir: &Path, node: u16) -> Result<Duration> {
 }
 
 /// The nodes that have data there.
-pub fn nodes(data_dir: &Path) -> Vec<u16> {
+pub(crate) fn nodes(data_dir: &Path) -> Vec<u16> {
     (1..=9).filter(|number: &u16| data_dir.join(number.to_string()).is_dir()).collect()
 }
 

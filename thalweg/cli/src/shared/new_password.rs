@@ -12,7 +12,7 @@ use thalweg_common::password_file::outer_spaces_warning;
 use super::output;
 
 #[derive(Debug, Args)]
-pub struct NewPassword {
+pub(crate) struct NewPassword {
     /// The login name; ACLs refer to it as User:NAME
     pub name: String,
     /// Read the password from standard input
@@ -29,15 +29,15 @@ pub struct NewPassword {
 impl NewPassword {
     /// # Errors
     /// No new user may have this name.
-    pub fn check_name(&self) -> Result<(), Failure> {
+    pub(crate) fn check_name(&self) -> Result<(), Failure> {
         user::check_name(&self.name)
     }
 
-    pub fn read_or_generate(&self) -> Result<String, Failure> {
+    pub(crate) fn read_or_generate(&self) -> Result<String, Failure> {
         Ok(self.given_password()?.unwrap_or_else(|| uuid::Uuid::new_v4().simple().to_string()))
     }
 
-    pub fn show_if_generated(&self, password: &str) -> Result<(), Failure> {
+    pub(crate) fn show_if_generated(&self, password: &str) -> Result<(), Failure> {
         if self.password_stdin || self.password_file.is_some() {
             return Ok(());
         }

@@ -12,7 +12,7 @@ use super::output::note;
 ///
 /// # Errors
 /// The cluster does not support or allow the read, or it has failed in other ways for a minute.
-pub async fn read_with_retries<T, F>(read: impl Fn() -> F) -> Result<T, ClientError>
+pub(crate) async fn read_with_retries<T, F>(read: impl Fn() -> F) -> Result<T, ClientError>
 where
     F: Future<Output = Result<T, ClientError>>,
 {
@@ -43,7 +43,7 @@ where
 ///
 /// # Errors
 /// The topic was deleted, or the silence has lasted for [`SILENCE_MAX`].
-pub async fn check_silence(client: &Client, topic: &str, since: Instant) -> Result<(), Failure> {
+pub(crate) async fn check_silence(client: &Client, topic: &str, since: Instant) -> Result<(), Failure> {
     if let Err(ClientError::UnknownTopic { .. }) = client.topic(topic, false).await {
         return Err(Failure::not_found(format!("topic {topic} was deleted before it was read to the end")));
     }
@@ -54,6 +54,6 @@ pub async fn check_silence(client: &Client, topic: &str, since: Instant) -> Resu
     Err(Failure::no_cluster(format!("no record arrived for {seconds} s; see `thalweg cluster health`")))
 }
 
-pub const SILENCE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(60);
 const FAILURE_DURATION_MAX: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);

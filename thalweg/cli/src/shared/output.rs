@@ -15,14 +15,14 @@ use super::suggest;
 
 /// Options of every verb that shows a list.
 #[derive(Clone, Copy, Debug, Args)]
-pub struct Output {
+pub(crate) struct Output {
     /// Output format
     #[arg(long, value_enum, ignore_case = true, default_value_t = Format::Table)]
     pub format: Format,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Format {
+pub(crate) enum Format {
     /// A table
     #[value(alias = "text")]
     Table,
@@ -36,33 +36,33 @@ pub enum Format {
 
 impl Format {
     /// Whether the output is a value rather than a table.
-    pub fn is_data(self) -> bool {
+    pub(crate) fn is_data(self) -> bool {
         matches!(self, Format::Json | Format::Yaml)
     }
 
     /// Whether all columns are wanted.
-    pub fn is_wide(self) -> bool {
+    pub(crate) fn is_wide(self) -> bool {
         self == Format::Wide
     }
 }
 
 /// Rows of text in aligned columns.
 #[derive(Debug)]
-pub struct Table {
+pub(crate) struct Table {
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
-    pub fn new(headings: &[&str]) -> Table {
+    pub(crate) fn new(headings: &[&str]) -> Table {
         Table { rows: vec![headings.iter().map(|heading| printable(heading)).collect()] }
     }
 
-    pub fn row(&mut self, cells: Vec<String>) {
+    pub(crate) fn row(&mut self, cells: Vec<String>) {
         self.rows.push(cells.iter().map(|cell| printable(cell)).collect());
     }
 
     /// The rows of text, each ending in a newline; two spaces between columns, none at the end of a line.
-    pub fn render(&self) -> String {
+    pub(crate) fn render(&self) -> String {
         let column_count = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let width = |column: usize| {
             self.rows.iter().filter_map(|row| row.get(column)).map(|cell| columns(cell)).max().unwrap_or(0)
@@ -81,7 +81,7 @@ impl Table {
         text
     }
 
-    pub fn print(&self) -> Result<(), Failure> {
+    pub(crate) fn print(&self) -> Result<(), Failure> {
         Ok(stdout().write_all(self.render().as_bytes())?)
     }
 }
@@ -92,17 +92,17 @@ fn columns(text: &str) -> usize {
 }
 
 /// Prints a report as JSON or YAML. The conversion to a [`Value`] sorts its keys.
-pub fn print_report(format: Format, report: &impl Serialize) -> Result<(), Failure> {
+pub(crate) fn print_report(format: Format, report: &impl Serialize) -> Result<(), Failure> {
     print_value(format, &serde_json::to_value(report)?)
 }
 
 /// As [`print_report`], for an array.
-pub fn print_reports(format: Format, reports: impl Iterator<Item = impl Serialize>) -> Result<(), Failure> {
+pub(crate) fn print_reports(format: Format, reports: impl Iterator<Item = impl Serialize>) -> Result<(), Failure> {
     print_report(format, &reports.collect::<Vec<_>>())
 }
 
 /// A value: JSON on one line, or YAML.
-pub fn print_value(format: Format, value: &Value) -> Result<(), Failure> {
+pub(crate) fn print_value(format: Format, value: &Value) -> Result<(), Failure> {
     let mut out = stdout();
     if format == Format::Yaml {
         return Ok(out.write_all(yaml(value)?.as_bytes())?);
@@ -111,39 +111,39 @@ pub fn print_value(format: Format, value: &Value) -> Result<(), Failure> {
     Ok(out.write_all(b"\n")?)
 }
 
-pub fn yaml(value: &Value) -> Result<String, Failure> {
+pub(crate) fn yaml(value: &Value) -> Result<String, Failure> {
     let options = serde_saphyr::ser_options! { compact_list_indent: false, prefer_block_scalars: false };
     serde_saphyr::to_string_with_options(value, options).map_err(|error| Failure::failed(error.to_string()))
 }
 
 /// A line of data.
-pub fn print_line(line: &str) -> Result<(), Failure> {
+pub(crate) fn print_line(line: &str) -> Result<(), Failure> {
     Ok(writeln!(stdout(), "{}", printable_lines(line))?)
 }
 
 /// For data that a pipe must get byte for byte.
-pub fn stdout() -> Escaping<StdoutLock<'static>> {
+pub(crate) fn stdout() -> Escaping<StdoutLock<'static>> {
     Escaping::of(io::stdout().lock())
 }
 
 /// As [`stdout`], for many lines. The caller must flush it.
-pub fn buffered_stdout() -> impl Write {
+pub(crate) fn buffered_stdout() -> impl Write {
     Escaping::buffered(BufWriter::with_capacity(64 << 10, io::stdout().lock()), io::stdout().is_terminal())
 }
 
 /// Replaces the current line of stderr, which must be a terminal. An empty `line` erases it.
-pub fn redraw(line: &str) {
+pub(crate) fn redraw(line: &str) {
     // Progress is optional, so a closed stderr is no error.
     let _ = io::stderr().write_all(format!("\r{}\x1b[K", printable(line)).as_bytes());
 }
 
 /// A line for people, on stderr, without the secrets that it may quote.
-pub fn note(line: &str) {
+pub(crate) fn note(line: &str) {
     thalweg_node::process::stdio::pass_on(&printable_lines(&presentable(&suggest::complete(line))));
 }
 
 /// Runs an operation and prints its notes, whether or not it succeeds.
-pub async fn with_notes<T>(operation: impl AsyncFnOnce(&mut Notes) -> T) -> T {
+pub(crate) async fn with_notes<T>(operation: impl AsyncFnOnce(&mut Notes) -> T) -> T {
     let mut notes = Notes::new();
     let result = operation(&mut notes).await;
     notes.iter().for_each(|line| note(line));

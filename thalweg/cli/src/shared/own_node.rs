@@ -12,7 +12,7 @@ use thalweg_node::startup::addresses::{Addresses, Listener, PAGE};
 use thalweg_world::net::own_address;
 
 /// What a command finds around it.
-pub enum Surroundings {
+pub(crate) enum Surroundings {
     OutsideImage,
     /// The container runs none, or its node is still starting.
     NoNode,
@@ -20,7 +20,7 @@ pub enum Surroundings {
 }
 
 /// Asks once in a process, at the address of the image's health check.
-pub fn surroundings() -> &'static Surroundings {
+pub(crate) fn surroundings() -> &'static Surroundings {
     static FOUND: LazyLock<Surroundings> = LazyLock::new(|| {
         let variables = variables();
         if image_root(&variables).is_none() {
@@ -39,7 +39,7 @@ fn addresses(http: &str) -> Option<Addresses> {
 }
 
 /// The bootstrap addresses for a command with these kinds of security; `None` if the node has no broker.
-pub fn bootstrap(node: &Addresses, has_tls: bool, has_sasl: bool) -> Option<String> {
+pub(crate) fn bootstrap(node: &Addresses, has_tls: bool, has_sasl: bool) -> Option<String> {
     let listener = listener(node, has_tls, has_sasl)?;
     let bound = own_address(listener.address).to_string();
     Some(match listener.advertised.as_ref().filter(|name| listener.has_tls && **name != bound) {
@@ -51,7 +51,7 @@ pub fn bootstrap(node: &Addresses, has_tls: bool, has_sasl: bool) -> Option<Stri
 /// The node's broker and its bound address. The advertised one may work only outside the container.
 ///
 /// `None` if the command must use the advertised host, because the certificate may list no other.
-pub fn bound_broker(node: &Addresses, has_tls: bool, has_sasl: bool) -> Option<(NodeId, SocketAddr)> {
+pub(crate) fn bound_broker(node: &Addresses, has_tls: bool, has_sasl: bool) -> Option<(NodeId, SocketAddr)> {
     let listener = listener(node, has_tls, has_sasl).filter(|one| !one.has_tls || one.advertised.is_none())?;
     Some((NodeId(node.broker_id?), own_address(listener.address)))
 }
@@ -61,7 +61,7 @@ fn listener(node: &Addresses, has_tls: bool, has_sasl: bool) -> Option<&Listener
     node.listeners.iter().min_by_key(|one| (one.has_tls != has_tls, one.has_sasl != has_sasl))
 }
 
-pub fn ask(address: SocketAddr, page: &str) -> std::io::Result<String> {
+pub(crate) fn ask(address: SocketAddr, page: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.set_write_timeout(Some(TIMEOUT))?;
@@ -72,13 +72,13 @@ pub fn ask(address: SocketAddr, page: &str) -> std::io::Result<String> {
 }
 
 /// Status and body.
-pub fn split(answer: &str) -> Option<(u16, &str)> {
+pub(crate) fn split(answer: &str) -> Option<(u16, &str)> {
     let (head, body) = answer.split_once("\r\n\r\n")?;
     let status = head.strip_prefix("HTTP/1.1 ")?.get(..3)?.parse().ok()?;
     Some((status, body))
 }
 
-pub const HTTP: &str = "127.0.0.1:9644";
+pub(crate) const HTTP: &str = "127.0.0.1:9644";
 const TIMEOUT: Duration = Duration::from_secs(2);
 const ANSWER_BYTES_MAX: u64 = 64 << 10;
 

@@ -8,7 +8,7 @@ use super::confirm::Confirm;
 use super::output::{Output, note, print_reports};
 
 #[derive(Debug, Args)]
-pub struct Preview {
+pub(crate) struct Preview {
     /// Say what would be lost, and change nothing
     #[arg(short = 'd', long)]
     pub dry_run: bool,
@@ -20,12 +20,12 @@ pub struct Preview {
 
 impl Preview {
     /// Whether anything shows the losses. A script is spared the requests that find them.
-    pub fn is_wanted(&self) -> bool {
+    pub(crate) fn is_wanted(&self) -> bool {
         self.dry_run || self.confirm.will_ask() || self.output.format.is_data()
     }
 
     /// Before the change: tells a dry run's losses, or asks.
-    pub fn show(&self, losses: &[LossView]) -> Result<(), Failure> {
+    pub(crate) fn show(&self, losses: &[LossView]) -> Result<(), Failure> {
         if self.dry_run {
             losses.iter().for_each(|loss| note(&loss.description));
             return Ok(());
@@ -34,7 +34,7 @@ impl Preview {
     }
 
     /// After the change or its dry run.
-    pub fn report(&self, losses: &[LossView]) -> Result<(), Failure> {
+    pub(crate) fn report(&self, losses: &[LossView]) -> Result<(), Failure> {
         if self.output.format.is_data() { print_reports(self.output.format, losses.iter()) } else { Ok(()) }
     }
 }

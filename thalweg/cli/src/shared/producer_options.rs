@@ -4,7 +4,7 @@ use clap::ValueEnum;
 use thalweg_client::{Acks, Compression};
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-pub enum CodecName {
+pub(crate) enum CodecName {
     None,
     Gzip,
     Snappy,
@@ -13,7 +13,7 @@ pub enum CodecName {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum AcksName {
+pub(crate) enum AcksName {
     #[value(alias = "-1")]
     All,
     #[value(name = "1", alias = "leader")]
@@ -23,7 +23,7 @@ pub enum AcksName {
 }
 
 impl AcksName {
-    pub fn acks(self) -> Acks {
+    pub(crate) fn acks(self) -> Acks {
         match self {
             AcksName::All => Acks::All,
             AcksName::Leader => Acks::Leader,
@@ -33,7 +33,7 @@ impl AcksName {
 }
 
 impl CodecName {
-    pub fn compression(self) -> Compression {
+    pub(crate) fn compression(self) -> Compression {
         match self {
             CodecName::None => Compression::None,
             CodecName::Gzip => Compression::Gzip,

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use thalweg_client::{RecordHeaders, Timestamp};
-pub use thalweg_common::record_json::Printed;
+pub(crate) use thalweg_common::record_json::Printed;
 use thalweg_common::record_json::print_json;
 use thalweg_common::terminal::Escaping;
 use thalweg_common::text::unescape;
@@ -11,14 +11,14 @@ use thalweg_common::time;
 
 /// Writes records one way.
 #[derive(Debug)]
-pub enum Printer {
+pub(crate) enum Printer {
     Words(Vec<Word>),
     Json,
 }
 
 /// A piece of a format.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Word {
+pub(crate) enum Word {
     Text(Vec<u8>),
     Value,
     ValueLength,
@@ -41,7 +41,7 @@ impl Printer {
     ///
     /// # Errors
     /// Names the word that is not known.
-    pub fn new(format: &str) -> Result<Printer, String> {
+    pub(crate) fn new(format: &str) -> Result<Printer, String> {
         if format == "json" {
             return Ok(Printer::Json);
         }
@@ -88,14 +88,14 @@ impl Printer {
         Ok(Printer::Words(words))
     }
 
-    pub fn shows_key(&self) -> bool {
+    pub(crate) fn shows_key(&self) -> bool {
         match self {
             Printer::Words(words) => words.contains(&Word::Key),
             Printer::Json => true,
         }
     }
 
-    pub fn print(&self, out: &mut Escaping<impl Write>, record: &Printed) -> io::Result<()> {
+    pub(crate) fn print(&self, out: &mut Escaping<impl Write>, record: &Printed) -> io::Result<()> {
         match self {
             Printer::Words(words) => words.iter().try_for_each(|word| word.print(out, record)),
             Printer::Json => print_json(out, record),
@@ -140,7 +140,7 @@ fn print_headers(out: &mut impl Write, headers: &RecordHeaders) -> io::Result<()
 }
 
 /// Keys and values are bytes: whether they are text is the topic's own matter.
-pub const PARQUET_SCHEMA: &str = "
+pub(crate) const PARQUET_SCHEMA: &str = "
 message record {
   REQUIRED BYTE_ARRAY topic (STRING);
   REQUIRED INT32 partition;
@@ -158,7 +158,7 @@ message record {
   }
 }";
 /// The most rows in a row group.
-pub const PARQUET_GROUP_ROWS: usize = 1 << 20;
+pub(crate) const PARQUET_GROUP_ROWS: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {

@@ -19,7 +19,7 @@ use super::suggest;
 
 /// Options of every verb that uses a schema registry.
 #[derive(Clone, Debug, Default, Args)]
-pub struct RegistryOptions {
+pub(crate) struct RegistryOptions {
     /// The registry's URL [default: schema.registry.url of --command-config, THALWEG_SCHEMA_REGISTRY, or the
     /// cluster's own registry on port 8081]
     #[arg(long, value_name = "URL", help_heading = HEADING)]
@@ -47,13 +47,13 @@ struct Cluster {
 
 impl RegistryOptions {
     /// Whether one of these flags is on the command line. Variables and files do not count.
-    pub fn is_given(&self) -> bool {
+    pub(crate) fn is_given(&self) -> bool {
         !self.flags().is_empty()
     }
 
     /// # Errors
     /// The settings are invalid, or no URL is given and the cluster's registry is not found.
-    pub async fn open(&self, connection: &Connection) -> Result<Client, Failure> {
+    pub(crate) async fn open(&self, connection: &Connection) -> Result<Client, Failure> {
         suggest::install(connection.commands());
         suggest::install_registry_flags(self.flags());
         let endpoint = self.endpoint(connection)?;

@@ -15,7 +15,7 @@ use super::connection::credentials::properties::ClientProperties;
 use super::connection::credentials::read_password_file;
 
 #[derive(Clone, Debug, Default)]
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     /// Comma-separated.
     pub urls: Option<String>,
     pub user: Option<String>,
@@ -28,7 +28,7 @@ pub struct Endpoint {
 
 impl Endpoint {
     /// Reads the settings of Confluent's serializers.
-    pub fn from_properties(file: &ClientProperties) -> Result<Endpoint, Failure> {
+    pub(crate) fn from_properties(file: &ClientProperties) -> Result<Endpoint, Failure> {
         let refuse = |cause: String| Failure::usage(format!("{}: {cause}", file.name()));
         let get = |key: &str| file.registry.get(key).filter(|value| !value.is_empty());
         let either = |key: &str| get(&format!("schema.registry.{key}")).or_else(|| get(key));
@@ -52,7 +52,7 @@ impl Endpoint {
     }
 
     /// The file's settings for the registry at `url`, by content. `None` if it has none, or names another registry.
-    pub fn for_link(url: &str, file: &ClientProperties) -> Result<Option<Box<RegistryLogin>>, Failure> {
+    pub(crate) fn for_link(url: &str, file: &ClientProperties) -> Result<Option<Box<RegistryLogin>>, Failure> {
         let Endpoint { urls, user, password, tls, .. } = Endpoint::from_properties(file)?;
         let is_meant = |named: &str| named.trim().trim_end_matches('/') == url.trim_end_matches('/');
         if urls.is_some_and(|urls| !urls.split(',').any(is_meant)) || (user.is_none() && tls.is_none()) {
@@ -72,7 +72,7 @@ impl Endpoint {
 
     /// Fills the gaps from `fallback`, but never with the login for another URL or another user's password.
     #[must_use]
-    pub fn or(self, mut fallback: Endpoint) -> Endpoint {
+    pub(crate) fn or(self, mut fallback: Endpoint) -> Endpoint {
         let differ = |a: &Option<String>, b: &Option<String>| match (a, b) {
             (Some(a), Some(b)) => a.trim_end_matches('/') != b.trim_end_matches('/'),
             _ => false,
@@ -97,7 +97,7 @@ impl Endpoint {
     }
 
     /// Reads the files. `remedy` says how to give a password.
-    pub fn options(&self, timeout: Duration, remedy: &str) -> Result<Options, Failure> {
+    pub(crate) fn options(&self, timeout: Duration, remedy: &str) -> Result<Options, Failure> {
         let mut options = Options::default();
         options.timeout = timeout;
         if self.ca.is_some() || self.tls.is_some() {

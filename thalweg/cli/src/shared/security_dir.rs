@@ -14,19 +14,19 @@ use thalweg_security::subject::Subject;
 use super::connection::credentials::{Credentials, read_password_file};
 use super::connection::profiles::Profiles;
 
-pub struct SecurityDir {
+pub(crate) struct SecurityDir {
     /// Absolute.
     pub path: PathBuf,
 }
 
 impl SecurityDir {
     /// Touches no file.
-    pub fn at(path: &Path) -> Result<SecurityDir> {
+    pub(crate) fn at(path: &Path) -> Result<SecurityDir> {
         Ok(SecurityDir { path: std::path::absolute(path)? })
     }
 
     /// Creates those of the CA, the password and the certificates that are missing.
-    pub fn create_secrets(&self) -> Result<()> {
+    pub(crate) fn create_secrets(&self) -> Result<()> {
         let _lock = self.create_and_lock()?;
         let authority = self.load_or_create_authority()?;
         if !self.has(PASSWORD) {
@@ -36,7 +36,7 @@ impl SecurityDir {
     }
 
     /// The properties of every node.
-    pub fn common_properties() -> Vec<(&'static str, String)> {
+    pub(crate) fn common_properties() -> Vec<(&'static str, String)> {
         vec![
             ("authorizer.enable", "true".to_owned()),
             ("super.users", format!("User:{ADMIN}")),
@@ -45,7 +45,7 @@ impl SecurityDir {
     }
 
     /// The properties of a node that has this directory.
-    pub fn properties(&self) -> Vec<(&'static str, String)> {
+    pub(crate) fn properties(&self) -> Vec<(&'static str, String)> {
         let mut properties = SecurityDir::common_properties();
         properties.push(("node.tls.dir", self.path.display().to_string()));
         properties.push(("security.bootstrap.password.file", self.file(PASSWORD).display().to_string()));
@@ -53,7 +53,7 @@ impl SecurityDir {
     }
 
     /// The names and contents of files that log in as the administrator.
-    pub fn client_files(&self, brokers: &str) -> Result<[(&'static str, String); 2]> {
+    pub(crate) fn client_files(&self, brokers: &str) -> Result<[(&'static str, String); 2]> {
         let password = read_password_file(&self.file(PASSWORD)).map_err(|failure| anyhow!("{}", failure.message()))?;
         let ca = self.file("ca.pem");
         let librdkafka = format!(
@@ -64,7 +64,7 @@ impl SecurityDir {
         Ok([("librdkafka.properties", librdkafka), ("java.properties", self.java_properties(brokers, &password))])
     }
 
-    pub fn java_properties(&self, brokers: &str, password: &str) -> String {
+    pub(crate) fn java_properties(&self, brokers: &str, password: &str) -> String {
         let ca = java_escaped(&self.file("ca.pem").to_string_lossy());
         let password = java_escaped(&password.replace('\\', r"\\").replace('"', "\\\""));
         format!(
@@ -75,47 +75,47 @@ impl SecurityDir {
     }
 
     /// Creates or replaces the administrator's profile.
-    pub fn save_profile(&self, name: &str, brokers: &str, is_current: bool) -> Result<()> {
+    pub(crate) fn save_profile(&self, name: &str, brokers: &str, is_current: bool) -> Result<()> {
         Profiles::save(name, brokers, self.credentials(), is_current)
             .map_err(|failure| anyhow!("{}", failure.message()))
     }
 
     /// The administrator's credentials as flags, each after a space.
-    pub fn flags(&self) -> String {
+    pub(crate) fn flags(&self) -> String {
         self.credentials().flags()
     }
 
-    pub fn file(&self, name: &str) -> PathBuf {
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
 
     /// A file's path for a shell.
-    pub fn word(&self, name: &str) -> String {
+    pub(crate) fn word(&self, name: &str) -> String {
         shell_word(&self.file(name).to_string_lossy())
     }
 
     /// A dangling link counts too.
-    pub fn has(&self, name: &str) -> bool {
+    pub(crate) fn has(&self, name: &str) -> bool {
         self.file(name).symlink_metadata().is_ok()
     }
 
     /// Atomically, with mode 0600.
-    pub fn write(&self, name: &str, text: &str) -> Result<()> {
+    pub(crate) fn write(&self, name: &str, text: &str) -> Result<()> {
         write_private(&self.file(name), text).with_context(|| format!("cannot write {}", self.file(name).display()))
     }
 
-    pub fn read(&self, name: &str) -> Result<String> {
+    pub(crate) fn read(&self, name: &str) -> Result<String> {
         fs::read_to_string(self.file(name)).with_context(|| format!("cannot read {}", self.file(name).display()))
     }
 
     /// Without the lock, two commands could pair one's key with the other's certificate.
-    pub fn create_and_lock(&self) -> Result<File> {
+    pub(crate) fn create_and_lock(&self) -> Result<File> {
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&self.path);
         let locked = created.and_then(|()| File::open(&self.path)).and_then(|file| file.lock().map(|()| file));
         locked.with_context(|| format!("cannot create the directory {}", self.path.display()))
     }
 
-    pub fn authority(&self) -> Result<Authority> {
+    pub(crate) fn authority(&self) -> Result<Authority> {
         if !self.has("ca.key") {
             bail!(
                 "there is no ca.key in {}; give the directory of `thalweg security init` with --dir",
@@ -125,7 +125,7 @@ impl SecurityDir {
         Ok(Authority::load(&self.path)?)
     }
 
-    pub fn load_or_create_authority(&self) -> Result<Authority> {
+    pub(crate) fn load_or_create_authority(&self) -> Result<Authority> {
         if self.has("ca.pem") && self.has("ca.key") {
             return self.authority();
         }
@@ -143,7 +143,7 @@ impl SecurityDir {
     }
 
     /// Issues the certificates of the administrator and the metrics scraper.
-    pub fn issue_own(&self, authority: &Authority, is_wanted: impl Fn(&str) -> bool) -> Result<()> {
+    pub(crate) fn issue_own(&self, authority: &Authority, is_wanted: impl Fn(&str) -> bool) -> Result<()> {
         if is_wanted(ADMIN) {
             let issued = authority.issue(&Subject::admin(ADMIN), &[], DAY * LIFETIME_DAYS)?;
             self.write("admin.key", issued.key_pem.expose())?;
@@ -170,7 +170,7 @@ fn java_escaped(text: &str) -> String {
     text.encode_utf16().map(escape).collect()
 }
 
-pub const DAY: Duration = Duration::from_secs(86_400);
-pub const LIFETIME_DAYS: u32 = 365;
-pub const PASSWORD: &str = "admin.password";
+pub(crate) const DAY: Duration = Duration::from_secs(86_400);
+pub(crate) const LIFETIME_DAYS: u32 = 365;
+pub(crate) const PASSWORD: &str = "admin.password";
 const METRICS: &str = "metrics";

@@ -8,7 +8,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// SIGINT and SIGTERM, from when it listens.
 #[derive(Debug)]
-pub struct Stop {
+pub(crate) struct Stop {
     interrupt: Signal,
     terminate: Signal,
     was_asked: bool,
@@ -20,7 +20,7 @@ impl Stop {
     ///
     /// # Errors
     /// The system's.
-    pub fn listen() -> io::Result<Stop> {
+    pub(crate) fn listen() -> io::Result<Stop> {
         let stop = Stop::listen_without_exit()?;
         // A runtime of its own, because every thread of the verb's may be blocked.
         std::thread::Builder::new().name("signals".to_owned()).spawn(|| -> io::Result<()> {
@@ -33,13 +33,13 @@ impl Stop {
     ///
     /// # Errors
     /// The system's.
-    pub fn listen_without_exit() -> io::Result<Stop> {
+    pub(crate) fn listen_without_exit() -> io::Result<Stop> {
         let (interrupt, terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
         Ok(Stop { interrupt, terminate, was_asked: false })
     }
 
     /// Resolves at the next signal. Dropping the future loses none.
-    pub async fn asked(&mut self) {
+    pub(crate) async fn asked(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}
@@ -48,7 +48,7 @@ impl Stop {
     }
 
     /// Whether [`Stop::asked`] has resolved.
-    pub fn was_asked(&self) -> bool {
+    pub(crate) fn was_asked(&self) -> bool {
         self.was_asked
     }
 }

@@ -25,7 +25,7 @@ use super::confirm::Confirm;
 use super::output::note;
 
 #[derive(Debug, Args)]
-pub struct Target {
+pub(crate) struct Target {
     /// The node's configuration file
     #[arg(long, env = "THALWEG_CONFIG")]
     config: Option<PathBuf>,
@@ -50,7 +50,7 @@ pub struct Target {
 }
 
 /// A node whose data directory is locked.
-pub struct StoppedNode {
+pub(crate) struct StoppedNode {
     config: NodeConfig,
     dir: CoordinatorDir,
     store: io::Result<MemStore>,
@@ -59,7 +59,7 @@ pub struct StoppedNode {
 }
 
 impl Target {
-    pub fn config(&self) -> Result<NodeConfig, Failure> {
+    pub(crate) fn config(&self) -> Result<NodeConfig, Failure> {
         let overrides = Overrides {
             data_dir: self.data_dir.clone(),
             coordinator_id: self.coordinator_id,
@@ -74,7 +74,7 @@ impl Target {
         Ok(config)
     }
 
-    pub async fn replace_store(&self, node: &StoppedNode, registries: &Registries) -> Result<(), Failure> {
+    pub(crate) async fn replace_store(&self, node: &StoppedNode, registries: &Registries) -> Result<(), Failure> {
         self.check_others(node, registries).await?;
         self.explain(&node.config, registries);
         self.confirm.ask()?;
@@ -82,13 +82,13 @@ impl Target {
     }
 
     /// Whether the node will start as a broker with a new id, while the cluster waits for all old ones.
-    pub fn would_await_own_broker(&self, node: &StoppedNode) -> bool {
+    pub(crate) fn would_await_own_broker(&self, node: &StoppedNode) -> bool {
         let is_new = node.config.has_role(Role::Broker) && node.broker.is_none() && node.config.broker.id.is_none();
         is_new && self.without_brokers.is_empty()
     }
 
     /// Refuses while the node's peers have a leader.
-    pub async fn check_others(&self, node: &StoppedNode, registries: &Registries) -> Result<(), Failure> {
+    pub(crate) async fn check_others(&self, node: &StoppedNode, registries: &Registries) -> Result<(), Failure> {
         let tls = match &self.identity_dir {
             Some(dir) => Some(identity::admin_tls(dir).map_err(failed)?),
             // None is needed if the other coordinators are down.
@@ -161,7 +161,7 @@ impl Target {
 }
 
 impl StoppedNode {
-    pub fn open(mut config: NodeConfig) -> Result<StoppedNode, Failure> {
+    pub(crate) fn open(mut config: NodeConfig) -> Result<StoppedNode, Failure> {
         thalweg_node::data_dir::kafka::refuse_for_node(&config).map_err(failed)?;
         let lock = data_dir::lock_data_dir(&config.data_dir).map_err(failed)?;
         let dir = CoordinatorDir::new(&config.data_dir);
@@ -172,12 +172,12 @@ impl StoppedNode {
         Ok(StoppedNode { config, dir, store, broker, _lock: lock })
     }
 
-    pub fn data_dir(&self) -> &Path {
+    pub(crate) fn data_dir(&self) -> &Path {
         &self.config.data_dir
     }
 
     /// Replaces the store by one that `fill` writes for this coordinator.
-    pub fn replace(
+    pub(crate) fn replace(
         &self,
         fill: impl FnOnce(&Arc<dyn KvStore>, CoordinatorPeer) -> io::Result<()>,
     ) -> Result<(), Failure> {
@@ -192,12 +192,12 @@ impl StoppedNode {
         Ok(())
     }
 
-    pub fn stored_registries(&self) -> io::Result<Registries> {
+    pub(crate) fn stored_registries(&self) -> io::Result<Registries> {
         Registries::from_store(self.store.as_ref().map_err(|cause| io::Error::new(cause.kind(), cause.to_string()))?)
     }
 
     /// The store or the snapshot, whichever goes further; without either, only what the brokers know.
-    pub fn best_registries(&self) -> Result<Registries, Failure> {
+    pub(crate) fn best_registries(&self) -> Result<Registries, Failure> {
         let stored = match self.stored_registries() {
             Err(cause) if matches!(cause.kind(), ErrorKind::InvalidData | ErrorKind::NotFound) => {
                 note(&format!("The coordinator's store cannot be read: {cause}"));
@@ -231,7 +231,7 @@ impl StoppedNode {
     }
 }
 
-pub fn summary(registries: &Registries) -> String {
+pub(crate) fn summary(registries: &Registries) -> String {
     let state = registries.state();
     format!(
         "the metadata of cluster {} as of {} (entry {}; topics: {}, partitions: {}, groups: {})",

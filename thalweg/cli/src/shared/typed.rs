@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, IsTerminal};
 
 /// False where it is unknown, because a question would stop a script for ever.
-pub fn is_typed() -> bool {
+pub(super) fn is_typed() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal() && has_terminal_to_itself().unwrap_or(false)
 }
 

@@ -15,13 +15,13 @@ use super::outage::read_with_retries;
 use super::output::{note, redraw};
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct LineOptions {
+pub(crate) struct LineOptions {
     pub bytes_per_second: Option<u64>,
     pub with_bar: bool,
 }
 
 /// One line for people.
-pub fn line(progress: &PlanProgress, show: LineOptions) -> String {
+pub(crate) fn line(progress: &PlanProgress, show: LineOptions) -> String {
     let total = progress.done + progress.moving + progress.waiting + progress.left_out;
     let by_count = || (progress.done + progress.left_out) as u64 * 100 / total.max(1) as u64;
     let share = progress.copied.saturating_mul(100).checked_div(progress.bytes).unwrap_or_else(by_count);
@@ -52,7 +52,7 @@ pub fn line(progress: &PlanProgress, show: LineOptions) -> String {
 ///
 /// # Errors
 /// Moves of topics that still exist were not made, or no broker answers for long.
-pub async fn watch(admin: &Admin, steps: &[PlanStep]) -> Result<(), Failure> {
+pub(crate) async fn watch(admin: &Admin, steps: &[PlanStep]) -> Result<(), Failure> {
     let missed = follow(admin, steps).await?;
     if missed.is_empty() {
         return Ok(());
@@ -66,7 +66,7 @@ pub async fn watch(admin: &Admin, steps: &[PlanStep]) -> Result<(), Failure> {
 }
 
 /// As [`watch`], but returns the partitions whose moves were not made.
-pub async fn follow(admin: &Admin, steps: &[PlanStep]) -> Result<Vec<String>, Failure> {
+pub(crate) async fn follow(admin: &Admin, steps: &[PlanStep]) -> Result<Vec<String>, Failure> {
     // A drain or `rebalance.auto` may start the next plan between two looks.
     let is_running = |report: &PlacementReport| {
         report.plan.as_ref().is_some_and(|plan| plan.steps.iter().map(destination).eq(steps.iter().map(destination)))
@@ -123,7 +123,7 @@ fn destination(step: &PlanStep) -> (&str, i32, &[i32]) {
 }
 
 /// `40 s`, `12 min`, `3 h 5 min`.
-pub fn duration(seconds: u64) -> String {
+pub(crate) fn duration(seconds: u64) -> String {
     match seconds {
         0..=90 => format!("{seconds} s"),
         91..=5_400 => format!("{} min", seconds.div_ceil(60)),

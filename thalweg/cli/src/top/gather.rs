@@ -15,7 +15,7 @@ use thalweg_client::{Client, ClientError, Isolation, Metadata};
 use super::state::{GroupRow, Picture, TopicRow};
 
 /// Holds the last look's counts.
-pub struct Gatherer {
+pub(super) struct Gatherer {
     client: Client,
     before: Option<Counts>,
     /// What the last look lacks.
@@ -32,13 +32,13 @@ struct Counts {
 }
 
 impl Gatherer {
-    pub fn new(client: Client) -> Gatherer {
+    pub(super) fn new(client: Client) -> Gatherer {
         Gatherer { client, before: None, gaps: Gaps::default() }
     }
 
     /// # Errors
     /// The cluster does not answer.
-    pub async fn look(&mut self) -> Result<Picture, Failure> {
+    pub(super) async fn look(&mut self) -> Result<Picture, Failure> {
         let started = Instant::now();
         let admin = self.client.admin();
         let cluster = without_arriving_replicas(&admin, &admin.cluster().await?).await;

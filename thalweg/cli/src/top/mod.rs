@@ -23,7 +23,7 @@ use crate::shared::stop::Stop;
 #[derive(Debug, Args)]
 #[command(after_help = "Keys: q quits, Tab switches between topics and groups, arrows scroll, s changes the sort\n\
                         order.")]
-pub struct Top {
+pub(crate) struct Top {
     /// Refresh interval, in seconds or as 500ms
     #[arg(short, long, default_value = "2s", value_name = "DURATION", value_parser = thalweg_common::values::timeout)]
     interval: Duration,
@@ -35,7 +35,7 @@ pub struct Top {
 }
 
 impl Top {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let mut gatherer = Gatherer::new(client);
         let interval = self.interval;

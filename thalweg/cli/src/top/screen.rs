@@ -13,7 +13,7 @@ use thalweg_common::time;
 use super::state::{GroupRow, Pane, TopicRow, View};
 
 /// Draws everything.
-pub fn draw(frame: &mut Frame, view: &View) {
+pub(super) fn draw(frame: &mut Frame, view: &View) {
     let lines = trouble_lines(view, usize::from(frame.area().width));
     let trouble_rows = u16::try_from(lines.len()).unwrap_or(0);
     let [head, troubles, topics, groups, foot] = Layout::vertical([
@@ -32,7 +32,7 @@ pub fn draw(frame: &mut Frame, view: &View) {
 }
 
 /// The same screen as plain text, for output that is not a terminal.
-pub fn as_text(view: &View, columns: u16, rows: u16) -> String {
+pub(super) fn as_text(view: &View, columns: u16, rows: u16) -> String {
     let Ok(mut terminal) = Terminal::new(TestBackend::new(columns, rows));
     let Ok(_) = terminal.draw(|frame| draw(frame, view));
     let buffer = terminal.backend().buffer();

@@ -2,7 +2,7 @@
 
 /// The cluster at one moment.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Picture {
+pub(super) struct Picture {
     pub cluster_id: String,
     pub broker_count: usize,
     /// Empty if all is well.
@@ -16,7 +16,7 @@ pub struct Picture {
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct TopicRow {
+pub(super) struct TopicRow {
     pub name: String,
     pub partition_count: i32,
     pub record_count: i64,
@@ -28,7 +28,7 @@ pub struct TopicRow {
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct GroupRow {
+pub(super) struct GroupRow {
     pub name: String,
     pub state: String,
     pub member_count: usize,
@@ -39,7 +39,7 @@ pub struct GroupRow {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Key {
+pub(super) enum Key {
     Quit,
     Switch,
     Sort,
@@ -49,14 +49,14 @@ pub enum Key {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pane {
+pub(super) enum Pane {
     Topics,
     Groups,
 }
 
 /// A picture, and how the user looks at it.
 #[derive(Debug)]
-pub struct View {
+pub(super) struct View {
     pub picture: Picture,
     /// Why the last look failed.
     pub failure: Option<String>,
@@ -68,24 +68,24 @@ pub struct View {
 }
 
 impl View {
-    pub fn new(picture: Picture) -> View {
+    pub(super) fn new(picture: Picture) -> View {
         let mut view =
             View { picture: Picture::default(), failure: None, pane: Pane::Topics, by_rate: true, offsets: [0, 0] };
         view.take(picture);
         view
     }
 
-    pub fn take(&mut self, picture: Picture) {
+    pub(super) fn take(&mut self, picture: Picture) {
         self.picture = picture;
         self.failure = None;
         self.order();
     }
 
-    pub fn fail(&mut self, reason: &str) {
+    pub(super) fn fail(&mut self, reason: &str) {
         self.failure = Some(reason.to_owned());
     }
 
-    pub fn press(&mut self, key: Key) {
+    pub(super) fn press(&mut self, key: Key) {
         let pane = self.pane as usize;
         let last = [self.picture.topics.len(), self.picture.groups.len()][pane].saturating_sub(1);
         match key {

@@ -12,7 +12,7 @@ use crate::shared::output::note;
 #[command(after_help = "A key may then map to another partition, which breaks its ordering with earlier records.\n\
                         Partitions cannot be removed.")]
 #[group(id = "count", required = true, args = ["by", "to"])]
-pub struct AddPartitions {
+pub(crate) struct AddPartitions {
     topic: String,
     /// Number of partitions to add
     #[arg(short = 'n', long, visible_alias = "num", value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
@@ -27,7 +27,7 @@ pub struct AddPartitions {
 }
 
 impl AddPartitions {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let count = |before: i32| self.to.unwrap_or(before.saturating_add(self.by.unwrap_or(0)));
         if self.confirm.will_ask() {

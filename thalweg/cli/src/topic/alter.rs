@@ -11,7 +11,7 @@ use crate::shared::output::with_notes;
 use crate::shared::preview::Preview;
 
 #[derive(Debug, Args)]
-pub struct Alter {
+pub(crate) struct Alter {
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
     #[command(flatten)]
@@ -23,7 +23,7 @@ pub struct Alter {
 }
 
 impl Alter {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let changes = self.changes.list();
         let client = self.connection.open().await?;
         let (admin, is_dry_run, mut lost) = (client.admin(), self.preview.dry_run, Vec::new());

@@ -21,7 +21,7 @@ use crate::shared::suggest;
                         waits for the result. min.compaction.lag.ms and delete.retention.ms still apply. An open\n\
                         transaction, or a replica that is down or behind, gets --timeout to pass. Passes that have\n\
                         begun continue if this command is interrupted.")]
-pub struct Compact {
+pub(crate) struct Compact {
     /// Topics, or topic:partition,partition
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<Selection>,
@@ -32,7 +32,7 @@ pub struct Compact {
 }
 
 impl Compact {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let mut selected: BTreeMap<String, Vec<i32>> = BTreeMap::new();
         for tp in existing(&client.admin(), &self.topics).await? {

@@ -41,7 +41,7 @@ use crate::shared::registry::RegistryOptions;
     after_help = "Without -G, reads every partition from the beginning and commits nothing. With -G, joins the\n\
                         group, resumes from its offsets and commits the records that it has printed."
 )]
-pub struct Consume {
+pub(crate) struct Consume {
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
     /// Each TOPIC is a regular expression for whole names. Without an end or --share, new topics are read too
@@ -129,7 +129,7 @@ fn assignors() -> PossibleValuesParser {
 }
 
 impl Consume {
-    pub async fn run(mut self) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self) -> Result<(), Failure> {
         self.take_properties()?;
         if self.offset.zip(self.to).is_some_and(|(start, end)| start.is_after(end)) {
             return Err(Failure::usage("--to is before the start; ages count back from now, as in --from 2h --to 1h"));

@@ -12,7 +12,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Format, Output, Table, note, print_report};
 
 #[derive(Debug, Args)]
-pub struct Create {
+pub(crate) struct Create {
     /// Names: 1 to 249 of a-z, A-Z, 0-9, '.', '_', '-'
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
@@ -38,7 +38,7 @@ pub struct Create {
 }
 
 impl Create {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let mut table = Table::new(&["TOPIC", "PARTITIONS", "REPLICAS", "ID"]);
         let (mut created, mut warnings) = (Vec::new(), Vec::new());

@@ -14,7 +14,7 @@ use crate::shared::patterns::{matching_topics, no_match};
 use crate::shared::preview::Preview;
 
 #[derive(Debug, Args)]
-pub struct Delete {
+pub(crate) struct Delete {
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
     /// Each TOPIC is a regular expression for whole names; a script also needs --yes
@@ -30,7 +30,7 @@ pub struct Delete {
 }
 
 impl Delete {
-    pub async fn run(mut self) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let (admin, mut lost) = (client.admin(), Vec::new());
         if self.regex || self.preview.is_wanted() {

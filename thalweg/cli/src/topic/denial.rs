@@ -8,7 +8,7 @@ use thalweg_model::acl::Operation;
 use crate::shared::connection::Connection;
 
 /// Runs `verb`, and adds the principal and the missing permission to a denial.
-pub async fn explained(
+pub(super) async fn explained(
     connection: Connection,
     operation: Operation,
     verb: impl Future<Output = Result<(), Failure>>,
@@ -24,7 +24,7 @@ pub async fn explained(
 }
 
 /// Keeps the code of a denial in a `failure` that reports `error` in other words.
-pub fn with_code_of(error: &ClientError, failure: Failure) -> Failure {
+pub(super) fn with_code_of(error: &ClientError, failure: Failure) -> Failure {
     match RESOURCES.into_iter().find(|(code, _)| error.ends_in(*code)) {
         Some((code, _)) => failure.with_error_code(code),
         None => failure,

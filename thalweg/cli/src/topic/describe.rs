@@ -13,7 +13,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, print_line, print_reports, with_notes};
 
 #[derive(Debug, Args)]
-pub struct Describe {
+pub(crate) struct Describe {
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
     /// Show every setting, not only those that differ from the default (as --format wide does)
@@ -26,7 +26,7 @@ pub struct Describe {
 }
 
 impl Describe {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let (mut all, mut gaps) = (Vec::new(), Gaps::patient());
         for (i, name) in self.topics.iter().enumerate() {

@@ -8,7 +8,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, print_report};
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     /// Only names that contain this
     filter: Option<String>,
     /// Include internal topics
@@ -21,7 +21,7 @@ pub struct List {
 }
 
 impl List {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let mut topics = list(&self.connection.open().await?.admin(), self.internal).await?;
         if let Some(filter) = &self.filter {
             topics.retain(|topic| topic.topic.contains(filter.as_str()));

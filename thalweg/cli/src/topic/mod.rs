@@ -5,7 +5,7 @@ mod add_partitions;
 mod alter;
 mod bounds;
 mod compact;
-pub mod console;
+pub(crate) mod console;
 mod consume;
 mod consume_share;
 mod create;
@@ -38,7 +38,7 @@ use thalweg_model::acl::Operation;
 use self::denial::explained;
 
 #[derive(Debug, Subcommand)]
-pub enum TopicCommand {
+pub(crate) enum TopicCommand {
     /// Create topics
     Create(create::Create),
     /// List topics
@@ -68,7 +68,7 @@ pub enum TopicCommand {
     Replay(replay::Replay),
 }
 
-pub async fn run(command: TopicCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: TopicCommand) -> Result<(), Failure> {
     match command {
         TopicCommand::Create(verb) => verb.run().await,
         TopicCommand::List(verb) => verb.run().await,

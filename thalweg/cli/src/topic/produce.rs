@@ -35,7 +35,7 @@ use crate::shared::stop::Stop;
 #[command(after_help = "Each line is one record. All bytes except the newline are sent unchanged, unless --strip is\n\
                         given. With --json or --from-export, records keep their keys, headers and timestamps.")]
 #[command(group(ArgGroup::new("saved").conflicts_with_all(["value", "key", "key_delimiter", "null_empty"])))]
-pub struct Produce {
+pub(crate) struct Produce {
     topic: String,
     /// Read this file instead of stdin
     #[arg(short = 'l', long, value_name = "FILE")]
@@ -127,7 +127,7 @@ struct Tally {
 }
 
 impl Produce {
-    pub async fn run(mut self) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self) -> Result<(), Failure> {
         let acks = self.acks.or(self.connection.take_property("acks", |text| AcksName::from_str(text, true))?);
         let codec = self.connection.take_property("compression.type", |text| CodecName::from_str(text, true))?;
         let linger = self.linger.or(self.connection.take_property("linger.ms", thalweg_common::values::millis)?);

@@ -16,7 +16,7 @@ use crate::shared::output::note;
 
 /// `-o` and `--to`: a place in every partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StartPoint {
+pub(super) enum StartPoint {
     Beginning,
     End,
     /// The group's committed offset.
@@ -49,7 +49,7 @@ impl FromStr for StartPoint {
 }
 
 impl StartPoint {
-    pub fn parse_end(text: &str) -> Result<StartPoint, String> {
+    pub(super) fn parse_end(text: &str) -> Result<StartPoint, String> {
         if text == "now" {
             return Ok(StartPoint::End);
         }
@@ -60,19 +60,19 @@ impl StartPoint {
         }
     }
 
-    pub fn time(self) -> Option<Timestamp> {
+    pub(super) fn time(self) -> Option<Timestamp> {
         if let StartPoint::Time(time) = self { Some(time) } else { None }
     }
 
     /// Whether it lies after `other` whatever the log holds.
-    pub fn is_after(self, other: StartPoint) -> bool {
+    pub(super) fn is_after(self, other: StartPoint) -> bool {
         matches!((self, other), (StartPoint::Time(a), StartPoint::Time(b)) if a > b)
             || matches!((self, other), (StartPoint::At(a), StartPoint::At(b)) if a > b)
             || matches!((self, other), (StartPoint::BeforeEnd(a), StartPoint::BeforeEnd(b)) if a < b)
     }
 
     /// As the value of `--to`: its offset in each of `logs`, at most the log's end.
-    pub async fn offsets(
+    pub(super) async fn offsets(
         self,
         client: &Client,
         logs: &BTreeMap<TopicPartition, Range<Offset>>,
@@ -99,7 +99,7 @@ impl StartPoint {
     }
 
     /// Warns of an offset beyond the end of a log, and refuses one that looks like a date or a Unix time.
-    pub fn check(self, logs: &BTreeMap<TopicPartition, Range<Offset>>, flag: &str) -> Result<(), Failure> {
+    pub(super) fn check(self, logs: &BTreeMap<TopicPartition, Range<Offset>>, flag: &str) -> Result<(), Failure> {
         let StartPoint::At(offset) = self else { return Ok(()) };
         let Some((tp, log)) = logs.iter().find(|(_, log)| offset > log.end) else { return Ok(()) };
         let problem = format!("offset {offset} is beyond the end of {tp}, which is offset {}", log.end);
@@ -111,7 +111,7 @@ impl StartPoint {
     }
 
     /// The consumer's words for it, in a partition whose log is `start..end`.
-    pub fn resolve(self, start: Offset, end: Offset) -> StartAt {
+    pub(super) fn resolve(self, start: Offset, end: Offset) -> StartAt {
         match self {
             StartPoint::Beginning => StartAt::Spec(OffsetSpec::Earliest),
             StartPoint::End => StartAt::Offset(end),

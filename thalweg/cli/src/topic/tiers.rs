@@ -9,7 +9,7 @@ use thalweg_inspect::tiering::PartitionTier;
 use crate::shared::output::{Table, print_line};
 
 /// Prints nothing for a topic that is not tiered.
-pub fn print_tiers(tiers: &Tiers) -> Result<(), Failure> {
+pub(super) fn print_tiers(tiers: &Tiers) -> Result<(), Failure> {
     if tiers.0.is_empty() {
         return Ok(());
     }

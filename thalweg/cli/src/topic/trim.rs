@@ -19,7 +19,7 @@ use crate::shared::output::{Output, Table, note, print_reports};
 #[derive(Debug, Args)]
 #[command(after_help = "Permanently deletes every record before a position. Disk space is freed in whole segments.\n\
                         If the position is beyond the end of any selected partition, nothing is deleted.")]
-pub struct Trim {
+pub(crate) struct Trim {
     /// Topics, or topic:partition,partition
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<Selection>,
@@ -46,7 +46,7 @@ pub struct Trim {
 }
 
 impl Trim {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let plan = Plan::plan(&client, &self.topics, self.to).await?;
         if self.dry_run || self.confirm.will_ask() {

@@ -22,7 +22,7 @@ use crate::shared::record_format::{Printed, Printer};
 use crate::shared::registry::RegistryOptions;
 
 #[derive(Debug, Args)]
-pub struct ViewOptions {
+pub(super) struct ViewOptions {
     /// Show keys and values that name a schema as JSON; --decode=value decodes only values, even those that may be numbers
     #[arg(long, alias = "use-schema-registry", value_name = "PARTS", num_args = 0.., require_equals = true)]
     #[arg(value_delimiter = ',', default_missing_value = "auto")]
@@ -44,7 +44,7 @@ pub struct ViewOptions {
 
 impl ViewOptions {
     /// For all times.
-    pub fn search(&self) -> Search {
+    pub(super) fn search(&self) -> Search {
         Search {
             key: self.key.clone(),
             text: self.contains.as_deref().map(Text::new),
@@ -62,7 +62,7 @@ enum Part {
     Value,
 }
 
-pub struct View {
+pub(super) struct View {
     printer: Printer,
     resolver: Option<Resolver>,
     parts: Vec<Part>,
@@ -80,7 +80,7 @@ struct Contents {
 }
 
 impl View {
-    pub async fn open(
+    pub(super) async fn open(
         printer: Printer,
         search: Search,
         options: &ViewOptions,
@@ -105,7 +105,7 @@ impl View {
     }
 
     /// Without decoding, [`View::print`] never waits.
-    pub fn decodes(&self) -> bool {
+    pub(super) fn decodes(&self) -> bool {
         self.resolver.is_some()
     }
 
@@ -113,7 +113,7 @@ impl View {
     ///
     /// # Errors
     /// The registry is unavailable. The record must not be committed.
-    pub async fn print(
+    pub(super) async fn print(
         &self,
         out: &mut Vec<u8>,
         tp: &TopicPartition,

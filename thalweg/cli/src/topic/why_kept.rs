@@ -19,7 +19,7 @@ use crate::shared::suggest;
 #[command(after_help = "Retention deletes whole segments, oldest first. For a compacted topic, this also shows the\n\
                         cleaner's state on each replica. For a tiered topic, it shows the segments on the leaders' disks and\n\
                         what the bucket holds.")]
-pub struct WhyKept {
+pub(crate) struct WhyKept {
     topic: String,
     #[command(flatten)]
     connection: Connection,
@@ -28,7 +28,7 @@ pub struct WhyKept {
 }
 
 impl WhyKept {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let retention = with_notes(async |notes| Retention::fetch(&admin, &self.topic, notes).await).await?;
         if self.output.format.is_data() {

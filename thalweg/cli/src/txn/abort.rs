@@ -13,7 +13,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, note, print_value};
 
 #[derive(Debug, Args)]
-pub struct Abort {
+pub(crate) struct Abort {
     #[arg(value_name = "TRANSACTIONAL_ID", value_parser = NonEmptyStringValueParser::new())]
     id: String,
     #[command(flatten)]
@@ -25,7 +25,7 @@ pub struct Abort {
 }
 
 impl Abort {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let commands = self.connection.commands();
         let transaction = find(&admin, &self.id, &commands).await?;

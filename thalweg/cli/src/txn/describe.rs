@@ -12,7 +12,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, note, print_line, print_reports};
 
 #[derive(Debug, Args)]
-pub struct Describe {
+pub(crate) struct Describe {
     #[arg(required = true, value_name = "TRANSACTIONAL_ID", value_parser = NonEmptyStringValueParser::new())]
     ids: Vec<String>,
     #[command(flatten)]
@@ -22,7 +22,7 @@ pub struct Describe {
 }
 
 impl Describe {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let commands = self.connection.commands();
         let cluster = admin.cluster().await?;

@@ -9,7 +9,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, print_reports};
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     /// Only ids that contain this
     filter: Option<String>,
     /// Only ids whose transaction is ongoing or waits for its markers
@@ -22,7 +22,7 @@ pub struct List {
 }
 
 impl List {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let mut listings = self.connection.open().await?.admin().transactions().await?;
         let filter = self.filter.unwrap_or_default();
         listings

@@ -8,7 +8,7 @@ use clap::Subcommand;
 use thalweg_admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
-pub enum TxnCommand {
+pub(crate) enum TxnCommand {
     /// List transactional ids
     List(list::List),
     /// Show a transaction's state, age and partitions, and where it blocks read_committed consumers
@@ -17,7 +17,7 @@ pub enum TxnCommand {
     Abort(abort::Abort),
 }
 
-pub async fn run(command: TxnCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: TxnCommand) -> Result<(), Failure> {
     match command {
         TxnCommand::List(verb) => verb.run().await,
         TxnCommand::Describe(verb) => verb.run().await,

@@ -9,7 +9,7 @@ use crate::shared::new_password::NewPassword;
 use crate::shared::output;
 
 #[derive(Debug, Args)]
-pub struct Create {
+pub(crate) struct Create {
     #[command(flatten)]
     new: NewPassword,
     #[command(flatten)]
@@ -17,7 +17,7 @@ pub struct Create {
 }
 
 impl Create {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let new = &self.new;
         new.check_name()?;
         let password = new.read_or_generate()?;

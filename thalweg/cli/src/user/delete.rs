@@ -9,7 +9,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output;
 
 #[derive(Debug, Args)]
-pub struct Delete {
+pub(crate) struct Delete {
     /// The login name
     name: String,
     #[command(flatten)]
@@ -19,7 +19,7 @@ pub struct Delete {
 }
 
 impl Delete {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let (admin, commands) = (self.connection.open().await?.admin(), self.connection.commands());
         user::check_present(&admin, &self.name, &commands).await?;
         user::deletion_warnings(&self.name).iter().for_each(|warning| output::note(warning));

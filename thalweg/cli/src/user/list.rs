@@ -10,7 +10,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{self, Output, Table};
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
@@ -18,7 +18,7 @@ pub struct List {
 }
 
 impl List {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let users = self.connection.open().await?.admin().users().await?;
         if self.output.format.is_data() {
             return output::print_reports(self.output.format, users.iter().map(user::UserView::of));

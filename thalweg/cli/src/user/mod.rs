@@ -9,7 +9,7 @@ use clap::Subcommand;
 use thalweg_admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
-pub enum UserCommand {
+pub(crate) enum UserCommand {
     /// Create a user; a random password is printed unless you give one
     Create(create::Create),
     /// Replace a user's password; a random one is printed unless you give one
@@ -20,7 +20,7 @@ pub enum UserCommand {
     Delete(delete::Delete),
 }
 
-pub async fn run(command: UserCommand) -> Result<(), Failure> {
+pub(crate) async fn run(command: UserCommand) -> Result<(), Failure> {
     match command {
         UserCommand::Create(verb) => verb.run().await,
         UserCommand::SetPassword(verb) => verb.run().await,

@@ -9,7 +9,7 @@ use crate::shared::new_password::NewPassword;
 use crate::shared::output;
 
 #[derive(Debug, Args)]
-pub struct SetPassword {
+pub(crate) struct SetPassword {
     #[command(flatten)]
     new: NewPassword,
     /// Close the user's open connections at once, and not after the brokers' grace
@@ -20,7 +20,7 @@ pub struct SetPassword {
 }
 
 impl SetPassword {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let new = &self.new;
         let password = new.read_or_generate()?;
         let admin = self.connection.open().await?.admin();

@@ -9,7 +9,7 @@ use thalweg_model::NodeId;
 
 /// Keeps requests away from the brokers, and out of memory, while their quota or their partition would make them wait.
 #[derive(Default)]
-pub struct Admission {
+pub(super) struct Admission {
     /// By topic.
     leaderless: HashMap<String, BTreeMap<i32, Outage>>,
     /// When each user's pause ends. Each broker enforces a quota separately.
@@ -18,20 +18,20 @@ pub struct Admission {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Source {
+pub(crate) struct Source {
     pub user: String,
     pub topic: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub(super) struct Place {
     pub partition: i32,
     pub leader: NodeId,
 }
 
 /// What chooses a request's partition.
 #[derive(Clone, Copy)]
-pub struct Choice<'a> {
+pub(super) struct Choice<'a> {
     pub key: Option<&'a [u8]>,
     /// Without a key, chooses among the partitions that can take the records now.
     pub random: usize,
@@ -41,7 +41,7 @@ pub struct Choice<'a> {
 
 /// From the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Verdict {
+pub(super) enum Verdict {
     Write(Place),
     Throttled(Duration),
     /// The last request for this partition has stalled. One request at a time finds out whether that still holds.
@@ -68,7 +68,7 @@ struct Writes {
 }
 
 impl Admission {
-    pub fn decide(&mut self, now: Instant, source: &Source, topic: &TopicInfo, choice: Choice<'_>) -> Verdict {
+    pub(super) fn decide(&mut self, now: Instant, source: &Source, topic: &TopicInfo, choice: Choice<'_>) -> Verdict {
         let Choice { key, random, admitted_to } = choice;
         let chosen = key.map(|key| partition_of_key(key, topic.partition_count())).or(admitted_to);
         let candidates =
@@ -105,7 +105,7 @@ impl Admission {
     }
 
     /// Returns how long the partition has been seen without a leader.
-    pub fn note_leaderless(&mut self, now: Instant, topic: &str, partition: i32) -> Duration {
+    pub(super) fn note_leaderless(&mut self, now: Instant, topic: &str, partition: i32) -> Duration {
         let outages = self.leaderless.entry(topic.to_owned()).or_default();
         let outage = outages.entry(partition).or_insert(Outage { since: now, seen_at: now });
         outage.seen_at = now;
@@ -114,7 +114,14 @@ impl Admission {
 
     /// Counts a request that takes `cost` at the rate of its quota, of which a user can save up to `window`. Returns when
     /// it is paid for.
-    pub fn charge(&mut self, now: Instant, user: &str, leader: NodeId, cost: Duration, window: Duration) -> Instant {
+    pub(super) fn charge(
+        &mut self,
+        now: Instant,
+        user: &str,
+        leader: NodeId,
+        cost: Duration,
+        window: Duration,
+    ) -> Instant {
         let earliest = now.checked_sub(window).unwrap_or(now);
         let end = self.pauses.entry(user.to_owned()).or_default().entry(leader).or_insert(earliest);
         *end = earliest.max(*end) + cost;
@@ -122,35 +129,35 @@ impl Admission {
     }
 
     /// Takes back `cost` of a charge that returned `paid_at`, except for the time that has passed.
-    pub fn refund(&mut self, now: Instant, user: &str, leader: NodeId, cost: Duration, paid_at: Instant) {
+    pub(super) fn refund(&mut self, now: Instant, user: &str, leader: NodeId, cost: Duration, paid_at: Instant) {
         if let Some(end) = self.pauses.get_mut(user).and_then(|ends| ends.get_mut(&leader)) {
             *end = end.checked_sub(cost.min(paid_at.saturating_duration_since(now))).unwrap_or(now);
         }
     }
 
     /// A broker has imposed a pause. It also counts what the user sends by other ways.
-    pub fn pause(&mut self, user: &str, broker: NodeId, until: Instant) {
+    pub(super) fn pause(&mut self, user: &str, broker: NodeId, until: Instant) {
         let end = self.pauses.entry(user.to_owned()).or_default().entry(broker).or_insert(until);
         *end = until.max(*end);
     }
 
-    pub fn end_pauses(&mut self) {
+    pub(super) fn end_pauses(&mut self) {
         self.pauses.clear();
     }
 
     /// [`Admission::end_write`] must follow.
-    pub fn begin_write(&mut self, now: Instant, source: &Source, partition: i32) {
+    pub(super) fn begin_write(&mut self, now: Instant, source: &Source, partition: i32) {
         let first = Writes { request_count: 0, progress_at: now, ended_at: now };
         self.writes.entry(source.clone()).or_default().entry(partition).or_insert(first).request_count += 1;
     }
 
-    pub fn note_progress(&mut self, now: Instant, source: &Source, partition: i32) {
+    pub(super) fn note_progress(&mut self, now: Instant, source: &Source, partition: i32) {
         if let Some(writes) = self.writes.get_mut(source).and_then(|writes| writes.get_mut(&partition)) {
             writes.progress_at = now;
         }
     }
 
-    pub fn end_write(&mut self, now: Instant, source: &Source, partition: i32, has_stalled: bool) {
+    pub(super) fn end_write(&mut self, now: Instant, source: &Source, partition: i32, has_stalled: bool) {
         let Some(partitions) = self.writes.get_mut(source) else { return };
         let Some(writes) = partitions.get_mut(&partition) else { return };
         (writes.request_count, writes.ended_at) = (writes.request_count - 1, now);
@@ -162,7 +169,7 @@ impl Admission {
         }
     }
 
-    pub fn expire(&mut self, now: Instant) {
+    pub(super) fn expire(&mut self, now: Instant) {
         retain(&mut self.leaderless, |outage| now - outage.seen_at < OUTAGE_KEPT_FOR);
         retain(&mut self.pauses, |end| now < *end + KEPT_FOR);
         retain(&mut self.writes, |writes| writes.request_count > 0 || now - writes.ended_at < KEPT_FOR);
@@ -177,9 +184,9 @@ fn retain<A, B: Ord, V>(maps: &mut HashMap<A, BTreeMap<B, V>>, is_kept: impl Fn(
 }
 
 /// Outlasts a failover.
-pub const PROGRESS_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const PROGRESS_TIMEOUT: Duration = Duration::from_secs(20);
 /// A broker's lease, and an election among the coordinators before it.
-pub const FAILOVER_TIME: Duration = Duration::from_secs(15);
+pub(super) const FAILOVER_TIME: Duration = Duration::from_secs(15);
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 const OUTAGE_KEPT_FOR: Duration = Duration::from_secs(5);
 const KEPT_FOR: Duration = Duration::from_secs(60);

@@ -15,14 +15,14 @@ use super::memory::{Budget, Holder, Reservation};
 use crate::BODY_BYTES_MAX;
 use crate::error::{ApiError, Result};
 
-pub struct Arrival {
+pub(crate) struct Arrival {
     chunks: BodyDataStream,
     declared_bytes: Option<u64>,
     has_ended: bool,
 }
 
 impl Arrival {
-    pub fn new(body: Body) -> Arrival {
+    pub(crate) fn new(body: Body) -> Arrival {
         Arrival { declared_bytes: body.size_hint().exact(), chunks: body.into_data_stream(), has_ended: false }
     }
 
@@ -30,7 +30,7 @@ impl Arrival {
     ///
     /// # Errors
     /// The body is too large.
-    pub fn declared_bytes(&self) -> Result<Option<usize>> {
+    pub(crate) fn declared_bytes(&self) -> Result<Option<usize>> {
         match self.declared_bytes {
             Some(bytes) if bytes > BODY_BYTES_MAX as u64 => Err(oversized()),
             declared => Ok(declared.map(|bytes| bytes as usize)),
@@ -41,7 +41,7 @@ impl Arrival {
     ///
     /// # Errors
     /// The body is too large, too slow or cut off, or there is no memory for it.
-    pub async fn read(&mut self, budget: &Arc<Budget>, source: &Source) -> Result<(Bytes, Reservation)> {
+    pub(crate) async fn read(&mut self, budget: &Arc<Budget>, source: &Source) -> Result<(Bytes, Reservation)> {
         // Large bodies on slow links must leave room for small ones.
         let reserve =
             |bytes| budget.reserve(Holder { source: source.clone(), class: i32::from(bytes > SMALL_BYTES_MAX) }, bytes);
@@ -71,7 +71,7 @@ impl Arrival {
     }
 
     /// Drops the rest of the body while the response leaves. Else a sender that is still writing would see a reset instead of the status.
-    pub fn discard(mut self) {
+    pub(crate) fn discard(mut self) {
         if !self.has_ended {
             let discarding = async move { while let Some(Ok(_)) = self.chunks.next().await {} };
             tokio::spawn(timeout(PROGRESS_TIMEOUT, discarding));

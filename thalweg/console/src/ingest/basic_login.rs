@@ -15,7 +15,11 @@ use crate::upstream::Login;
 use crate::{Console, LOGIN_BYTES_MAX, TOKEN_REFUSED, acquire, too_many_logins};
 
 /// The session of a request, by token or by password. The login is `None` on a console without logins.
-pub async fn session(console: &Arc<Console>, peer: SocketAddr, headers: &HeaderMap) -> Result<(Token, Option<Login>)> {
+pub(super) async fn session(
+    console: &Arc<Console>,
+    peer: SocketAddr,
+    headers: &HeaderMap,
+) -> Result<(Token, Option<Login>)> {
     if !console.upstream.needs_login() {
         return Ok((Token::default(), None));
     }

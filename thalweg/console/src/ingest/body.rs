@@ -13,17 +13,17 @@ use crate::error::{ApiError, Result};
 use crate::guard;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Encoding {
+pub(crate) struct Encoding {
     /// NDJSON, in which a bad line does not hide the next one.
     has_lines: bool,
     is_gzip: bool,
 }
 
-pub type Record = std::result::Result<Bytes, Refusal>;
+pub(super) type Record = std::result::Result<Bytes, Refusal>;
 
 /// Why a part of the body cannot become a record.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Refusal {
+pub(crate) enum Refusal {
     /// Lines count from 1.
     NotJson {
         line: usize,
@@ -34,7 +34,7 @@ pub enum Refusal {
 impl Encoding {
     /// # Errors
     /// Any other type, and above all those that a form of another site can send.
-    pub fn of(headers: &HeaderMap) -> Result<Encoding> {
+    pub(crate) fn of(headers: &HeaderMap) -> Result<Encoding> {
         let unsupported = |message: &str| Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
         let has_lines = LINE_TYPES.iter().any(|name| guard::has_media_type(headers, name));
         if !has_lines && !guard::is_json(headers) {
@@ -50,7 +50,7 @@ impl Encoding {
     }
 
     /// The size of the text. Gzip ends with that of its last member (RFC 1952), so the text may turn out larger.
-    pub fn expected_text_bytes(self, body: &[u8]) -> usize {
+    pub(crate) fn expected_text_bytes(self, body: &[u8]) -> usize {
         let declared = body.last_chunk().filter(|_| self.is_gzip).map(|size| u32::from_le_bytes(*size) as usize);
         declared.unwrap_or(body.len()).min(DECOMPRESSED_BYTES_MAX)
     }
@@ -59,7 +59,7 @@ impl Encoding {
     ///
     /// # Errors
     /// The body is too large, or it is not clear where its records end.
-    pub fn records(self, body: Bytes, room: usize) -> Result<Option<Vec<Record>>> {
+    pub(crate) fn records(self, body: Bytes, room: usize) -> Result<Option<Vec<Record>>> {
         let body = if self.is_gzip { decompress(&body, room)? } else { body };
         if body.len() > DECOMPRESSED_BYTES_MAX {
             return Err(too_large(&format!("the decompressed body is larger than {DECOMPRESSED_BYTES_MAX} bytes")));
@@ -92,7 +92,7 @@ impl Encoding {
     }
 }
 
-pub fn too_large(cause: &str) -> ApiError {
+pub(super) fn too_large(cause: &str) -> ApiError {
     ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, format!("{cause}, so no record was stored; send smaller batches"))
 }
 
@@ -138,9 +138,9 @@ impl<'text> Visitor<'text> for Elements<'_, 'text> {
     }
 }
 
-pub const VALUE_BYTES_MAX: usize = 4 << 20;
-pub const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
-pub const RECORDS_MAX: usize = 100_000;
+pub(super) const VALUE_BYTES_MAX: usize = 4 << 20;
+pub(super) const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
+pub(super) const RECORDS_MAX: usize = 100_000;
 const LINE_TYPES: [&str; 3] = ["application/x-ndjson", "application/ndjson", "application/jsonl"];
 const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";

@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::sessions::{LINK_AGE_MAX, Token};
 use crate::upstream::{Login, Upstream};
 
-pub struct Pool {
+pub(super) struct Pool {
     sessions: Mutex<HashMap<Token, (Instant, Slot)>>,
     /// A permit for each idle producer.
     idle_room: Arc<Semaphore>,
@@ -21,7 +21,7 @@ pub struct Pool {
 type Slot = Arc<OnceCell<Arc<Connections>>>;
 
 /// All requests share the client. A producer serves one at a time, because a broker refuses a whole batch for one bad record.
-pub struct Connections {
+pub(super) struct Connections {
     pub client: Client,
     idle: Mutex<Vec<(ProducerFit, Producer, OwnedSemaphorePermit)>>,
     idle_room: Arc<Semaphore>,
@@ -29,18 +29,23 @@ pub struct Connections {
 
 /// The requests that an idle producer suits.
 #[derive(Clone, Copy, PartialEq)]
-pub struct ProducerFit {
+pub(super) struct ProducerFit {
     /// The one that it is connected to.
     pub broker: NodeId,
     pub batch_bytes: usize,
 }
 
 impl Pool {
-    pub fn new() -> Pool {
+    pub(super) fn new() -> Pool {
         Pool { sessions: Mutex::default(), idle_room: Arc::new(Semaphore::new(IDLE_PRODUCERS_MAX)) }
     }
 
-    pub async fn of(&self, token: &Token, login: Option<&Login>, upstream: &Upstream) -> Result<Arc<Connections>> {
+    pub(super) async fn of(
+        &self,
+        token: &Token,
+        login: Option<&Login>,
+        upstream: &Upstream,
+    ) -> Result<Arc<Connections>> {
         let new = || (Instant::now(), Slot::default());
         let slot = Arc::clone(&lock(&self.sessions).entry(token.clone()).or_insert_with(new).1);
         let connect = || async {
@@ -50,26 +55,26 @@ impl Pool {
         slot.get_or_try_init(connect).await.cloned()
     }
 
-    pub fn expire(&self, now: Instant) {
+    pub(super) fn expire(&self, now: Instant) {
         lock(&self.sessions).retain(|_, (opened, _)| now - *opened < LINK_AGE_MAX);
     }
 }
 
 impl Connections {
-    pub fn take_producer(&self, wanted: ProducerFit) -> Option<Producer> {
+    pub(super) fn take_producer(&self, wanted: ProducerFit) -> Option<Producer> {
         let mut idle = lock(&self.idle);
         let position = idle.iter().rposition(|(fit, ..)| *fit == wanted)?;
         Some(idle.remove(position).1)
     }
 
-    pub fn return_producer(&self, fit: ProducerFit, producer: Producer) {
+    pub(super) fn return_producer(&self, fit: ProducerFit, producer: Producer) {
         if let Ok(permit) = Arc::clone(&self.idle_room).try_acquire_owned() {
             lock(&self.idle).push((fit, producer, permit));
         }
     }
 }
 
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

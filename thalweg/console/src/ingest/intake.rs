@@ -25,7 +25,7 @@ use crate::sessions::Token;
 use crate::upstream::{CLIENT_ID, Login};
 
 /// What the requests of a node share. It is apart from the console's other calls, so that its pages load while senders wait.
-pub struct Intake {
+pub(crate) struct Intake {
     /// `None` on a node without a broker.
     pub services: Option<Arc<Services>>,
     admission: Arc<Mutex<Admission>>,
@@ -39,7 +39,7 @@ pub struct Intake {
     writes: Writes,
 }
 
-pub struct Post {
+pub(crate) struct Post {
     pub token: Token,
     pub login: Option<Login>,
     pub target: Target,
@@ -47,7 +47,7 @@ pub struct Post {
 }
 
 /// Why a request has no report.
-pub struct Refused {
+pub(crate) struct Refused {
     pub error: ApiError,
     /// What is left of the pause of a quota.
     pub pause: Option<Duration>,
@@ -71,7 +71,7 @@ struct Advance<'a> {
 }
 
 impl Intake {
-    pub fn new(services: Option<Arc<Services>>, writes: Writes) -> Intake {
+    pub(crate) fn new(services: Option<Arc<Services>>, writes: Writes) -> Intake {
         Intake {
             services,
             admission: Arc::default(),
@@ -85,7 +85,7 @@ impl Intake {
     }
 
     /// Notes the partitions without a leader, so that the first request for one knows how long that has lasted.
-    pub fn tick(&self, now: Instant) {
+    pub(crate) fn tick(&self, now: Instant) {
         if let Some(services) = &self.services {
             for tp in lock(&self.leaders).leaderless(services) {
                 lock(&self.admission).note_leaderless(now, tp.topic.as_str(), tp.partition.0);
@@ -95,7 +95,7 @@ impl Intake {
         self.pool.expire(now);
     }
 
-    pub async fn take(
+    pub(crate) async fn take(
         &self,
         console: &Console,
         post: &Post,

@@ -14,20 +14,20 @@ use crate::error::{ApiError, Result};
 /// A request fits if the budget has room for it after counting, once more each, what its user, its topic and its holder have.
 /// So a user or a topic gets at most about a half, one user of one topic a third, and a holder a quarter. Others find the rest free.
 #[derive(Default)]
-pub struct Budget {
+pub(crate) struct Budget {
     shares: Mutex<Shares>,
     freed: Notify,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Holder {
+pub(crate) struct Holder {
     pub source: Source,
     /// Separates the requests of a source that can be slow for different reasons.
     pub class: i32,
 }
 
 /// Returns its bytes when it is dropped.
-pub struct Reservation {
+pub(crate) struct Reservation {
     budget: Arc<Budget>,
     holder: Holder,
     bytes: usize,
@@ -52,7 +52,7 @@ enum Account {
 impl Budget {
     /// # Errors
     /// There was no room within `WAIT_MAX`.
-    pub async fn reserve(self: &Arc<Self>, holder: Holder, bytes: usize) -> Result<Reservation> {
+    pub(crate) async fn reserve(self: &Arc<Self>, holder: Holder, bytes: usize) -> Result<Reservation> {
         let queue = self.shares().queue(&holder);
         let taking = async {
             let _first = queue.lock().await;
@@ -75,7 +75,7 @@ impl Budget {
 }
 
 impl Reservation {
-    pub fn shrink_to(&mut self, bytes: usize) {
+    pub(crate) fn shrink_to(&mut self, bytes: usize) {
         let freed = self.bytes.saturating_sub(bytes);
         self.bytes -= freed;
         self.budget.shares().give_back(&self.holder, freed);

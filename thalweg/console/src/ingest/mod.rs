@@ -28,7 +28,7 @@ use thalweg_model::TopicName;
 use self::admission::Source;
 use self::arrival::Arrival;
 use self::body::Encoding;
-pub use self::intake::Intake;
+pub(crate) use self::intake::Intake;
 use self::intake::{Post, Refused};
 use self::report::Report;
 use self::store::Target;
@@ -47,7 +47,7 @@ struct Sender {
 }
 
 /// Every response of the route passes here, so that none is missing from the metrics and `doctor`.
-pub async fn respond(console: Arc<Console>, peer: SocketAddr, topic: String, request: Request) -> Response {
+pub(crate) async fn respond(console: Arc<Console>, peer: SocketAddr, topic: String, request: Request) -> Response {
     let (head, body) = request.into_parts();
     let (mut sender, mut arrival) = (Sender { peer, session: None }, Arrival::new(body));
     let result = ingest(&console, &mut sender, &topic, &head, &mut arrival).await;

@@ -12,7 +12,7 @@ use super::body::{Refusal, VALUE_BYTES_MAX};
 
 /// Neighbours with the same result form a run. `index` is the position of its first record in the body, from 0.
 #[derive(Serialize)]
-pub struct Report {
+pub(crate) struct Report {
     partition: i32,
     stored_count: usize,
     failed_count: usize,
@@ -46,7 +46,7 @@ struct Failed {
 }
 
 #[derive(Clone, PartialEq)]
-pub enum Fault {
+pub(crate) enum Fault {
     Body(Refusal),
     Cluster(ClientError),
     /// The request ended before a broker had acknowledged the record.
@@ -66,13 +66,13 @@ struct Envelope<'a> {
 }
 
 impl Report {
-    pub fn new(partition: i32, stall_cause: Option<ClientError>) -> Report {
+    pub(crate) fn new(partition: i32, stall_cause: Option<ClientError>) -> Report {
         let (stored, failed) = (Vec::new(), Vec::new());
         Report { partition, stored_count: 0, failed_count: 0, stored, failed, worst: None, stall_cause }
     }
 
     /// Takes the result of the body's next record.
-    pub fn add(&mut self, result: Result<Offset, Fault>) {
+    pub(crate) fn add(&mut self, result: Result<Offset, Fault>) {
         let index = self.stored_count + self.failed_count;
         match result {
             Ok(offset) => self.add_stored(index, Some(offset.0).filter(|offset| *offset >= 0)),
@@ -80,12 +80,12 @@ impl Report {
         }
     }
 
-    pub fn status(&self) -> StatusCode {
+    pub(crate) fn status(&self) -> StatusCode {
         self.worst.as_ref().map_or(StatusCode::OK, Fault::status)
     }
 
     /// `None` if all records were stored.
-    pub fn error(&self) -> Option<String> {
+    pub(crate) fn error(&self) -> Option<String> {
         let (stored, total) = (self.stored_count, self.stored_count + self.failed_count);
         let cause = self.worst.as_ref()?.message(self.stall_cause.as_ref());
         Some(format!("{stored} of {total} records were stored: {cause}"))

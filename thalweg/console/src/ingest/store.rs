@@ -13,14 +13,14 @@ use super::report::{Fault, Report};
 use crate::error::Result;
 
 #[derive(Clone)]
-pub struct Target {
+pub(crate) struct Target {
     pub source: Source,
     /// The key of all records.
     pub key: Option<Bytes>,
 }
 
 /// Counts as under way in [`Admission`] until it is dropped.
-pub struct Write {
+pub(super) struct Write {
     admission: Arc<Mutex<Admission>>,
     target: Target,
     place: Place,
@@ -28,7 +28,7 @@ pub struct Write {
 }
 
 impl Write {
-    pub fn begin(admission: &Arc<Mutex<Admission>>, target: Target, place: Place) -> Write {
+    pub(super) fn begin(admission: &Arc<Mutex<Admission>>, target: Target, place: Place) -> Write {
         lock(admission).begin_write(Instant::now(), &target.source, place.partition);
         Write { admission: Arc::clone(admission), target, place, has_stalled: false }
     }
@@ -37,7 +37,7 @@ impl Write {
     ///
     /// # Errors
     /// Nothing was sent.
-    pub async fn store(
+    pub(super) async fn store(
         mut self,
         connections: &Connections,
         records: Vec<Record>,
@@ -137,7 +137,7 @@ impl Drop for Write {
 
 /// The most memory that a request needs from its parsing on: the text, the lists of records and deliveries, the producer's buffer,
 /// the batch in flight and a connection.
-pub fn memory_bytes(text_bytes: usize, record_count: usize, key_bytes: usize) -> usize {
+pub(super) fn memory_bytes(text_bytes: usize, record_count: usize, key_bytes: usize) -> usize {
     let encoded_bytes = text_bytes + record_count * (key_bytes + RECORD_FRAMING_BYTES);
     text_bytes + record_count * RECORD_STATE_BYTES + 2 * encoded_bytes.min(BUFFER_BYTES) + CONNECTION_BYTES
 }

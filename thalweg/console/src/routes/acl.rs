@@ -10,13 +10,13 @@ use crate::call::{Call, Reply};
 use crate::command_line::CommandLine;
 use crate::error::{ApiError, Result};
 
-pub async fn list(call: &mut Call) -> Result<Reply> {
+pub(super) async fn list(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let listed = call.admin().acls(&AclFilter::default()).await.map_err(Failure::from)?;
     Ok(call.command("acl/list", None).reply_list(listed.iter().map(acl::AclView::of), Notes::new()))
 }
 
-pub async fn add(call: &mut Call) -> Result<Reply> {
+pub(super) async fn add(call: &mut Call) -> Result<Reply> {
     let ((selection, line), mut notes) = (read_selection(call, "acl/add")?, Notes::new());
     let is_dry_run = call.parameters.finish_with_dry_run()?;
     let acls = selection.new_acls().map_err(ApiError::invalid)?;
@@ -29,7 +29,7 @@ pub async fn add(call: &mut Call) -> Result<Reply> {
     Ok(line.reply_list(acls.iter().map(acl::AclView::of), notes))
 }
 
-pub async fn delete(call: &mut Call) -> Result<Reply> {
+pub(super) async fn delete(call: &mut Call) -> Result<Reply> {
     let ((selection, line), mut notes) = (read_selection(call, "acl/delete")?, Notes::new());
     let is_dry_run = call.parameters.finish_with_dry_run()?;
     selection.check_limited()?;

@@ -8,7 +8,7 @@ use super::flags;
 use crate::call::{Call, Reply};
 use crate::error::Result;
 
-pub async fn drain(call: &mut Call) -> Result<Reply> {
+pub(super) async fn drain(call: &mut Call) -> Result<Reply> {
     let broker = call.parameters.required("broker")?;
     let is_dry_run = call.parameters.finish_with_dry_run()?;
     let id = flags::value("<BROKER>", &broker, parse_id)?;
@@ -24,7 +24,7 @@ pub async fn drain(call: &mut Call) -> Result<Reply> {
     Ok(line.reply(Value::Null, notes))
 }
 
-pub async fn undrain(call: &mut Call) -> Result<Reply> {
+pub(super) async fn undrain(call: &mut Call) -> Result<Reply> {
     let broker = call.parameters.required("broker")?;
     let is_dry_run = call.parameters.finish_with_dry_run()?;
     let (id, mut notes) = (flags::value("<BROKER>", &broker, parse_id)?, Notes::new());

@@ -20,13 +20,13 @@ use super::{flags, live_brokers};
 use crate::call::{Call, Reply};
 use crate::error::{ApiError, Result};
 
-pub async fn health(call: &mut Call) -> Result<Reply> {
+pub(super) async fn health(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let found = examine(&call.admin(), &call.commands()).await?;
     Ok(call.command("cluster/health", None).reply(json!(found.view()), Notes::new()))
 }
 
-pub async fn brokers(call: &mut Call) -> Result<Reply> {
+pub(super) async fn brokers(call: &mut Call) -> Result<Reply> {
     let (mut cluster, mut notes) = (live_brokers(call).await?, Notes::new());
     if cluster.brokers.values().any(is_loopback) {
         let report = call.admin().explain_any_broker().await?;
@@ -51,20 +51,20 @@ fn use_registered(broker: &mut BrokerInfo, report: &NodeReport) {
     }
 }
 
-pub async fn coordinators(call: &mut Call) -> Result<Reply> {
+pub(super) async fn coordinators(call: &mut Call) -> Result<Reply> {
     let (admin, cluster) = (call.admin(), live_brokers(call).await?);
     // The survey would report a denial as a lost quorum.
     admin.explain_any_broker().await?;
     Ok(call.command("coordinator/list", None).reply(json!(survey_quorum(&admin, &cluster).await), Notes::new()))
 }
 
-pub async fn throughput(call: &mut Call) -> Result<Reply> {
+pub(super) async fn throughput(call: &mut Call) -> Result<Reply> {
     let (cluster, mut notes) = (live_brokers(call).await?, Notes::new());
     let data = json!(figures::throughput(&call.admin(), &cluster, &mut notes).await?);
     Ok(Reply { data, command: None, notes })
 }
 
-pub async fn rights(call: &mut Call) -> Result<Reply> {
+pub(super) async fn rights(call: &mut Call) -> Result<Reply> {
     let (topic, group) = (call.parameters.text("topic")?, call.parameters.text("group")?);
     call.parameters.finish()?;
     let (resource_type, name) = match (topic, group) {
@@ -88,7 +88,7 @@ pub async fn rights(call: &mut Call) -> Result<Reply> {
     Ok(Reply { data: json!({ "describe": describe, "describe_configs": describe_configs }), ..Reply::default() })
 }
 
-pub async fn list_config(call: &mut Call) -> Result<Reply> {
+pub(super) async fn list_config(call: &mut Call) -> Result<Reply> {
     let broker = call.parameters.parsed::<i32>("broker")?;
     live_brokers(call).await?;
     let mut line = call.command("cluster/config/list", None);
@@ -98,7 +98,7 @@ pub async fn list_config(call: &mut Call) -> Result<Reply> {
     Ok(line.reply_list(entries.iter().map(ConfigView::of), Notes::new()))
 }
 
-pub async fn set_config(call: &mut Call) -> Result<Reply> {
+pub(super) async fn set_config(call: &mut Call) -> Result<Reply> {
     let parameters = &mut call.parameters;
     let (broker, set, unset) =
         (parameters.parsed::<i32>("broker")?, parameters.list("set")?, parameters.list("unset")?);

@@ -10,7 +10,7 @@ use thalweg_common::text::without_secret;
 use crate::error::{ApiError, Result};
 
 /// Parses the text of `flag`, such as `--to <POSITION>`.
-pub fn value<T, E: Display>(
+pub(super) fn value<T, E: Display>(
     flag: &str,
     text: &str,
     parse: impl FnOnce(&str) -> std::result::Result<T, E>,
@@ -20,7 +20,7 @@ pub fn value<T, E: Display>(
 }
 
 /// For a flag that may be repeated.
-pub fn values<T, E: Display>(
+pub(super) fn values<T, E: Display>(
     flag: &str,
     texts: &[String],
     parse: impl Fn(&str) -> std::result::Result<T, E>,
@@ -29,7 +29,7 @@ pub fn values<T, E: Display>(
 }
 
 /// For a flag that may be given once.
-pub fn optional<T, E: Display>(
+pub(super) fn optional<T, E: Display>(
     flag: &str,
     texts: &[String],
     parse: impl Fn(&str) -> std::result::Result<T, E>,
@@ -42,7 +42,7 @@ pub fn optional<T, E: Display>(
 }
 
 /// The values of `--set` and `--unset`, of which one is required.
-pub fn changes(set: &[String], unset: &[String]) -> Result<Vec<ConfigChange>> {
+pub(super) fn changes(set: &[String], unset: &[String]) -> Result<Vec<ConfigChange>> {
     let settings = values("--set <KEY=VALUE>", set, setting)?.into_iter();
     let settings = settings.map(|(key, value)| ConfigChange::Set(key, value));
     let changes: Vec<ConfigChange> = settings.chain(unset.iter().cloned().map(ConfigChange::Delete)).collect();
@@ -52,15 +52,15 @@ pub fn changes(set: &[String], unset: &[String]) -> Result<Vec<ConfigChange>> {
     Ok(changes)
 }
 
-pub fn conflict(flag: &str, other: &str) -> ApiError {
+pub(super) fn conflict(flag: &str, other: &str) -> ApiError {
     ApiError::invalid(format!("the argument '{flag}' cannot be used with '{other}'"))
 }
 
-pub fn missing(flag: &str) -> ApiError {
+pub(super) fn missing(flag: &str) -> ApiError {
     ApiError::invalid(format!("the following required arguments were not provided:\n  {flag}"))
 }
 
-pub fn number<T: TryFrom<i64> + PartialOrd + Display>(
+pub(super) fn number<T: TryFrom<i64> + PartialOrd + Display>(
     text: &str,
     range: RangeInclusive<T>,
 ) -> std::result::Result<T, String> {

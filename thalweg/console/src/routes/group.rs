@@ -20,7 +20,7 @@ use crate::call::{Call, Reply};
 use crate::command_line::CommandLine;
 use crate::error::Result;
 
-pub async fn list(call: &mut Call) -> Result<Reply> {
+pub(super) async fn list(call: &mut Call) -> Result<Reply> {
     let (topic, mut notes) = (call.parameters.text("topic")?, Notes::new());
     call.parameters.finish()?;
     let mut line = call.command("group/list", None);
@@ -36,40 +36,40 @@ pub async fn list(call: &mut Call) -> Result<Reply> {
     Ok(line.reply_list(found.iter().map(TopicConsumer::view), notes))
 }
 
-pub async fn lags(call: &mut Call) -> Result<Reply> {
+pub(super) async fn lags(call: &mut Call) -> Result<Reply> {
     let (cluster, mut notes) = (live_brokers(call).await?, Notes::new());
     let data = json!(figures::group_lags(&call.admin(), &cluster, &mut notes).await?);
     Ok(Reply { data, command: None, notes })
 }
 
-pub async fn lag_history(call: &mut Call) -> Result<Reply> {
+pub(super) async fn lag_history(call: &mut Call) -> Result<Reply> {
     let group = call.parameters.required("group")?;
     let (cluster, mut notes) = (live_brokers(call).await?, Notes::new());
     let data = json!(figures::lag_history(&call.admin(), &cluster, &group, &mut notes).await?);
     Ok(Reply { data, command: None, notes })
 }
 
-pub async fn with_problems(call: &mut Call) -> Result<Reply> {
+pub(super) async fn with_problems(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let problems = group::with_problems(&call.admin(), &call.commands(), PROBLEMS_MAX).await?;
     Ok(Reply { data: json!(problems), ..Reply::default() })
 }
 
-pub async fn queue_problems(call: &mut Call) -> Result<Reply> {
+pub(super) async fn queue_problems(call: &mut Call) -> Result<Reply> {
     let only = call.parameters.text("group")?;
     call.parameters.finish()?;
     let problems = problems::queue_problems(&call.admin(), only.as_deref(), &call.commands()).await;
     Ok(Reply { data: json!(problems), ..Reply::default() })
 }
 
-pub async fn describe(call: &mut Call) -> Result<Reply> {
+pub(super) async fn describe(call: &mut Call) -> Result<Reply> {
     let (group, mut gaps) = (call.parameters.required("group")?, Gaps::default());
     call.parameters.finish()?;
     let status = GroupStatus::fetch(&call.link.client, &group, &call.commands(), &mut gaps).await?;
     Ok(call.command("group/describe", Some(&group)).reply(json!([status.view()]), gaps.notes(NOT_COUNTED)))
 }
 
-pub async fn explain(call: &mut Call) -> Result<Reply> {
+pub(super) async fn explain(call: &mut Call) -> Result<Reply> {
     let (group, given) = (call.parameters.required("group")?, call.parameters.list("count")?);
     call.parameters.finish()?;
     let count = flags::optional("--count <N>", &given, str::parse::<usize>)?.unwrap_or(DEFAULT_COUNT);
@@ -78,7 +78,7 @@ pub async fn explain(call: &mut Call) -> Result<Reply> {
     Ok(line.reply(json!(rebalances(&call.admin(), &group, count).await?), Notes::new()))
 }
 
-pub async fn seek(call: &mut Call) -> Result<Reply> {
+pub(super) async fn seek(call: &mut Call) -> Result<Reply> {
     let parameters = &mut call.parameters;
     let (group, position, selections) =
         (parameters.required("group")?, parameters.list("to")?, parameters.list("topic")?);
@@ -101,13 +101,13 @@ pub async fn seek(call: &mut Call) -> Result<Reply> {
     Ok(line.reply_list(seek::views(&moves), notes))
 }
 
-pub async fn pause(call: &mut Call) -> Result<Reply> {
+pub(super) async fn pause(call: &mut Call) -> Result<Reply> {
     let ((change, line), mut notes) = (read_pause(call, "group/pause")?, Notes::new());
     let outcome = change.pause(&call.link.client, RELEASE_WAIT, &mut notes).await?;
     Ok(line.reply(json!(outcome), outcome.unreleased_text(&call.commands()).map_or(notes, |text| vec![text])))
 }
 
-pub async fn resume(call: &mut Call) -> Result<Reply> {
+pub(super) async fn resume(call: &mut Call) -> Result<Reply> {
     let ((change, line), mut notes) = (read_pause(call, "group/resume")?, Notes::new());
     let outcome = change.resume(&call.link.client, &mut notes).await?;
     Ok(line.reply(json!(outcome), notes))
@@ -126,7 +126,7 @@ fn read_pause(call: &mut Call, verb: &'static str) -> Result<(PauseChange, Comma
     Ok((PauseChange { group, topics, unread_from, dry_run }, line))
 }
 
-pub async fn remove_member(call: &mut Call) -> Result<Reply> {
+pub(super) async fn remove_member(call: &mut Call) -> Result<Reply> {
     let (group, members) = (call.parameters.required("group")?, call.parameters.list("member")?);
     let dry_run = call.parameters.finish_with_dry_run()?;
     if members.is_empty() {
@@ -138,7 +138,7 @@ pub async fn remove_member(call: &mut Call) -> Result<Reply> {
     Ok(line.reply_list(removed.iter(), notes))
 }
 
-pub async fn delete(call: &mut Call) -> Result<Reply> {
+pub(super) async fn delete(call: &mut Call) -> Result<Reply> {
     let name = call.parameters.required("group")?;
     let line = call.command("group/delete", Some(&name));
     if call.parameters.finish_with_dry_run()? {

@@ -23,7 +23,7 @@ use thalweg_client::Metadata;
 use super::call::{Call, Reply};
 use super::error::{ApiError, Result};
 
-pub struct Route {
+pub(crate) struct Route {
     method: Method,
     path: &'static str,
     handler: Handler,
@@ -32,7 +32,7 @@ pub struct Route {
 type Handler = fn(&mut Call) -> LocalBoxFuture<'_, Result<Reply>>;
 
 impl Route {
-    pub async fn run(&self, call: &mut Call) -> Result<Reply> {
+    pub(crate) async fn run(&self, call: &mut Call) -> Result<Reply> {
         match (self.handler)(call).await {
             Ok(reply) => Ok(Reply { notes: reply.notes.iter().map(|note| call.complete(note)).collect(), ..reply }),
             Err(error) => Err(ApiError::new(error.status, call.complete(&error.message))),
@@ -40,7 +40,7 @@ impl Route {
     }
 }
 
-pub fn find(method: &Method, path: &str) -> Result<&'static Route> {
+pub(crate) fn find(method: &Method, path: &str) -> Result<&'static Route> {
     match ROUTES.iter().find(|route| route.path == path) {
         Some(route) if route.method == method => Ok(route),
         Some(route) => Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, format!("{path} takes {}", route.method))),

@@ -9,13 +9,13 @@ use crate::call::{Call, Reply};
 use crate::command_line::CommandLine;
 use crate::error::{ApiError, Result};
 
-pub async fn list(call: &mut Call) -> Result<Reply> {
+pub(super) async fn list(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let listed = quota::list(&call.admin()).await?;
     Ok(call.command("quota/list", None).reply_list(listed.iter().map(quota::QuotaView::of), Notes::new()))
 }
 
-pub async fn throttled(call: &mut Call) -> Result<Reply> {
+pub(super) async fn throttled(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let (mut line, mut notes) = (call.command("quota/list", None), Notes::new());
     line.switch("--throttled", true);
@@ -23,13 +23,13 @@ pub async fn throttled(call: &mut Call) -> Result<Reply> {
     Ok(line.reply_list(users.iter(), notes))
 }
 
-pub async fn limits(call: &mut Call) -> Result<Reply> {
+pub(super) async fn limits(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let listed = limit::list(&call.admin()).await?;
     Ok(call.command("limit/list", None).reply_list(listed.iter(), Notes::new()))
 }
 
-pub async fn set(call: &mut Call) -> Result<Reply> {
+pub(super) async fn set(call: &mut Call) -> Result<Reply> {
     let (entity, mut line) = read_entity(call, "quota/set")?;
     let parameters = &mut call.parameters;
     let given = [parameters.list("produce")?, parameters.list("fetch")?, parameters.list("request_time")?];
@@ -50,7 +50,7 @@ pub async fn set(call: &mut Call) -> Result<Reply> {
     Ok(line.reply(Value::Null, quota::set(&call.admin(), &entity, limits).await?))
 }
 
-pub async fn delete(call: &mut Call) -> Result<Reply> {
+pub(super) async fn delete(call: &mut Call) -> Result<Reply> {
     let (entity, mut line) = read_entity(call, "quota/delete")?;
     let parameters = &mut call.parameters;
     let is_named = [parameters.switch("produce")?, parameters.switch("fetch")?, parameters.switch("request_time")?];

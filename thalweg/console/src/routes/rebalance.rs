@@ -9,7 +9,7 @@ use thalweg_admin::{Notes, rebalance};
 use crate::call::{Call, Reply};
 use crate::error::{ApiError, Result};
 
-pub async fn plan(call: &mut Call) -> Result<Reply> {
+pub(super) async fn plan(call: &mut Call) -> Result<Reply> {
     let (names, drain) = (call.parameters.text("goals")?, call.parameters.parsed::<i32>("drain")?);
     call.parameters.finish()?;
     let (mut line, default) = match drain {
@@ -23,7 +23,7 @@ pub async fn plan(call: &mut Call) -> Result<Reply> {
     Ok(line.reply(json!(preview(&call.admin(), &goals, drain, &mut notes).await?), notes))
 }
 
-pub async fn apply(call: &mut Call) -> Result<Reply> {
+pub(super) async fn apply(call: &mut Call) -> Result<Reply> {
     let mut plan: PlanFile = serde_json::from_value(call.parameters.value("plan"))
         .map_err(|error| ApiError::invalid(format!("plan: {error}")))?;
     let mut notes = Notes::new();
@@ -35,14 +35,14 @@ pub async fn apply(call: &mut Call) -> Result<Reply> {
     Ok(line.reply(json!(null), notes))
 }
 
-pub async fn status(call: &mut Call) -> Result<Reply> {
+pub(super) async fn status(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let admin = call.admin();
     let report = admin.placement().await.map_err(Failure::from)?;
     Ok(call.command("rebalance/status", None).reply(json!(status_view(&admin, &report).await), Notes::new()))
 }
 
-pub async fn cancel(call: &mut Call) -> Result<Reply> {
+pub(super) async fn cancel(call: &mut Call) -> Result<Reply> {
     let mut notes = Notes::new();
     if !call.parameters.finish_with_dry_run()? {
         rebalance::cancel(&call.admin(), &mut notes).await?;

@@ -18,7 +18,7 @@ use super::{flags, live_brokers};
 use crate::call::{Call, Reply};
 use crate::error::{ApiError, Result};
 
-pub async fn list(call: &mut Call) -> Result<Reply> {
+pub(super) async fn list(call: &mut Call) -> Result<Reply> {
     let with_internal = call.parameters.switch("internal")?;
     call.parameters.finish()?;
     let mut line = call.command("topic/list", None);
@@ -26,18 +26,18 @@ pub async fn list(call: &mut Call) -> Result<Reply> {
     Ok(line.reply(json!(list::list(&call.admin(), with_internal).await?), Notes::new()))
 }
 
-pub async fn usage(call: &mut Call) -> Result<Reply> {
+pub(super) async fn usage(call: &mut Call) -> Result<Reply> {
     let (cluster, mut notes) = (live_brokers(call).await?, Notes::new());
     let data = json!(figures::topic_usage(&call.admin(), &cluster, &mut notes).await?);
     Ok(Reply { data, command: None, notes })
 }
 
-pub async fn policies(call: &mut Call) -> Result<Reply> {
+pub(super) async fn policies(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     Ok(Reply { data: json!(policies::policies(&call.admin()).await?), ..Reply::default() })
 }
 
-pub async fn describe(call: &mut Call) -> Result<Reply> {
+pub(super) async fn describe(call: &mut Call) -> Result<Reply> {
     let (topic, mut notes) = (call.parameters.required("topic")?, Notes::new());
     call.parameters.finish()?;
     let mut gaps = Gaps::default();
@@ -46,7 +46,7 @@ pub async fn describe(call: &mut Call) -> Result<Reply> {
     Ok(call.command("topic/describe", Some(&topic)).reply(json!([details.view()]), notes))
 }
 
-pub async fn why_kept(call: &mut Call) -> Result<Reply> {
+pub(super) async fn why_kept(call: &mut Call) -> Result<Reply> {
     let (topic, mut notes) = (call.parameters.required("topic")?, Notes::new());
     call.parameters.finish()?;
     let retention = Retention::fetch(&call.admin(), &topic, &mut notes).await?;
@@ -54,7 +54,7 @@ pub async fn why_kept(call: &mut Call) -> Result<Reply> {
     Ok(call.command("topic/why-kept", Some(&topic)).reply_list(retention.views(), notes))
 }
 
-pub async fn create(call: &mut Call) -> Result<Reply> {
+pub(super) async fn create(call: &mut Call) -> Result<Reply> {
     let parameters = &mut call.parameters;
     let (name, partitions) = (parameters.required("topic")?, parameters.list("partitions")?);
     let (replicas, configs) = (parameters.list("replicas")?, parameters.list("config")?);
@@ -84,7 +84,7 @@ pub async fn create(call: &mut Call) -> Result<Reply> {
     Ok(line.reply(json!([created]), notes))
 }
 
-pub async fn alter(call: &mut Call) -> Result<Reply> {
+pub(super) async fn alter(call: &mut Call) -> Result<Reply> {
     let parameters = &mut call.parameters;
     let (topic, set, unset) = (parameters.required("topic")?, parameters.list("set")?, parameters.list("unset")?);
     let is_dry_run = parameters.finish_with_dry_run()?;
@@ -100,7 +100,7 @@ pub async fn alter(call: &mut Call) -> Result<Reply> {
     Ok(line.reply_losses(&losses::of_alteration(&call.link.client, &topic, &changes).await?, notes))
 }
 
-pub async fn add_partitions(call: &mut Call) -> Result<Reply> {
+pub(super) async fn add_partitions(call: &mut Call) -> Result<Reply> {
     let (topic, given) = (call.parameters.required("topic")?, call.parameters.list("to")?);
     let is_dry_run = call.parameters.finish_with_dry_run()?;
     let count = flags::optional("--to <N>", &given, |text| flags::number(text, 1..=i32::MAX))?;
@@ -115,7 +115,7 @@ pub async fn add_partitions(call: &mut Call) -> Result<Reply> {
 }
 
 /// `topic_id` and the offsets in `until` are those of a preview. They protect the records that were written after it.
-pub async fn trim(call: &mut Call) -> Result<Reply> {
+pub(super) async fn trim(call: &mut Call) -> Result<Reply> {
     let parameters = &mut call.parameters;
     let (topic, to) = (parameters.required("topic")?, parameters.required("to")?);
     let topic_id = parameters.text("topic_id")?;
@@ -146,7 +146,7 @@ pub async fn trim(call: &mut Call) -> Result<Reply> {
     Ok(line.reply_list(trim.views(), Notes::new()))
 }
 
-pub async fn delete(call: &mut Call) -> Result<Reply> {
+pub(super) async fn delete(call: &mut Call) -> Result<Reply> {
     let (topic, mut notes) = (call.parameters.required("topic")?, Notes::new());
     let line = call.command("topic/delete", Some(&topic));
     if call.parameters.finish_with_dry_run()? {

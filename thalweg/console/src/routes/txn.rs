@@ -8,13 +8,13 @@ use thalweg_admin::txn::{ListingView, TransactionDetails};
 use crate::call::{Call, Reply};
 use crate::error::{ApiError, Result};
 
-pub async fn list(call: &mut Call) -> Result<Reply> {
+pub(super) async fn list(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let listed = call.admin().transactions().await.map_err(Failure::from)?;
     Ok(call.command("txn/list", None).reply_list(listed.iter().map(ListingView::of), Notes::new()))
 }
 
-pub async fn describe(call: &mut Call) -> Result<Reply> {
+pub(super) async fn describe(call: &mut Call) -> Result<Reply> {
     let id = call.parameters.required("id")?;
     call.parameters.finish()?;
     if id.is_empty() {

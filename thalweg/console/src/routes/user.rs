@@ -9,13 +9,13 @@ use crate::call::{Call, Reply};
 use crate::command_line::CommandLine;
 use crate::error::Result;
 
-pub async fn list(call: &mut Call) -> Result<Reply> {
+pub(super) async fn list(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
     let listed = call.admin().users().await.map_err(Failure::from)?;
     Ok(call.command("user/list", None).reply_list(listed.iter().map(user::UserView::of), Notes::new()))
 }
 
-pub async fn create(call: &mut Call) -> Result<Reply> {
+pub(super) async fn create(call: &mut Call) -> Result<Reply> {
     let (name, password) = (call.parameters.required("user")?, call.parameters.text("password")?);
     let is_dry_run = call.parameters.finish_with_dry_run()?;
     user::check_name(&name)?;
@@ -30,7 +30,7 @@ pub async fn create(call: &mut Call) -> Result<Reply> {
     Ok(reply(&line, vec![user::creation_note(&name)], &password))
 }
 
-pub async fn set_password(call: &mut Call) -> Result<Reply> {
+pub(super) async fn set_password(call: &mut Call) -> Result<Reply> {
     let (name, password) = (call.parameters.required("user")?, call.parameters.text("password")?);
     let closes_connections = call.parameters.switch("close_connections")?;
     let is_dry_run = call.parameters.finish_with_dry_run()?;
@@ -57,7 +57,7 @@ fn reply(line: &CommandLine, mut notes: Notes, password: &str) -> Reply {
     line.reply(Value::Null, notes)
 }
 
-pub async fn delete(call: &mut Call) -> Result<Reply> {
+pub(super) async fn delete(call: &mut Call) -> Result<Reply> {
     let name = call.parameters.required("user")?;
     let notes = match call.parameters.finish_with_dry_run()? {
         true => user::deletion_warnings(&name),

@@ -18,7 +18,7 @@ use thalweg_world::disk::RealDisk;
 use tokio::task::JoinHandle;
 use tracing::{debug, warn};
 
-pub struct ClockFile {
+pub(super) struct ClockFile {
     path: PathBuf,
     /// Identifies this boot of this machine; 0 if the kernel does not tell.
     machine: u64,
@@ -34,7 +34,7 @@ type Writing = JoinHandle<io::Result<(SavedClock, Vec<Gap>)>>;
 
 impl ClockFile {
     /// A damaged file counts as missing.
-    pub fn read(data_dir: &Path) -> ClockFile {
+    pub(super) fn read(data_dir: &Path) -> ClockFile {
         let path = data_dir.join(FILE_NAME);
         let stored = checkpoint::read_small(&RealDisk, &path).transpose().and_then(|bytes| {
             let stored = bytes.ok().and_then(|bytes| decode(&bytes));
@@ -57,11 +57,11 @@ impl ClockFile {
         }
     }
 
-    pub fn machine(&self) -> u64 {
+    pub(super) fn machine(&self) -> u64 {
         self.machine
     }
 
-    pub fn guard(&self, now: Reading) -> ClockGuard {
+    pub(super) fn guard(&self, now: Reading) -> ClockGuard {
         let Some((machine, saved)) = self.stored else { return ClockGuard::new(now) };
         let is_same_boot = machine != 0 && machine == self.machine;
         match self.gaps.as_slice() {
@@ -73,7 +73,7 @@ impl ClockFile {
     /// Writes the guard if it has changed or the file is old. A failed write is tried again at the next call.
     ///
     /// A write that outlasts `patience` goes on, and later calls wait for it instead of starting another.
-    pub async fn keep(&mut self, guard: &ClockGuard, patience: Duration) {
+    pub(super) async fn keep(&mut self, guard: &ClockGuard, patience: Duration) {
         let Some(mut writing) = self.writing.take().or_else(|| self.start_write(guard)) else { return };
         match tokio::time::timeout(patience, &mut writing).await {
             Ok(Ok(Ok((saved, gaps)))) => (self.stored, self.gaps) = (Some((self.machine, saved)), gaps),

@@ -7,7 +7,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::OnceLock;
 
 /// As of the first call. `None` if there is no limit, or it cannot be read.
-pub fn memory_limit_bytes() -> Option<u64> {
+pub(crate) fn memory_limit_bytes() -> Option<u64> {
     static LIMIT: OnceLock<Option<u64>> = OnceLock::new();
     *LIMIT.get_or_init(|| limit(&|path| Some(String::from_utf8_lossy(&fs::read(path).ok()?).into_owned())))
 }

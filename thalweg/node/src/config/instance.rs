@@ -13,7 +13,7 @@ use super::CoordinatorSection;
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(default)]
-pub struct InstanceFile {
+pub(crate) struct InstanceFile {
     /// The last instance that was a member of the cluster in all its roles.
     pub member: Option<String>,
     /// What the cluster has refused since.
@@ -24,7 +24,7 @@ pub struct InstanceFile {
 
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
-pub enum Refused {
+pub(crate) enum Refused {
     Broker,
     Coordinator,
     /// The broker's certificate. The broker may still be registered and hold replicas.
@@ -34,7 +34,7 @@ pub enum Refused {
 impl InstanceFile {
     /// # Errors
     /// The file exists and cannot be read.
-    pub fn load(data_dir: &Path) -> Result<InstanceFile> {
+    pub(crate) fn load(data_dir: &Path) -> Result<InstanceFile> {
         let path = data_dir.join(FILE);
         match fs::read_to_string(&path) {
             Err(cause) if cause.kind() == ErrorKind::NotFound => Ok(InstanceFile::default()),
@@ -46,7 +46,7 @@ impl InstanceFile {
 
     /// # Errors
     /// The disk's.
-    pub fn store(&self, data_dir: &Path) -> Result<()> {
+    pub(crate) fn store(&self, data_dir: &Path) -> Result<()> {
         let path = data_dir.join(FILE);
         checkpoint::replace(&RealDisk, &path, toml::to_string(self)?.as_bytes())
             .with_context(|| format!("cannot write {}", path.display()))
@@ -54,14 +54,14 @@ impl InstanceFile {
 }
 
 /// Raises the coordinator's id, also in its own entry among the peers.
-pub fn raise_coordinator_id(section: &mut CoordinatorSection, offset: u64) {
+pub(crate) fn raise_coordinator_id(section: &mut CoordinatorSection, offset: u64) {
     let Some(old) = section.id.filter(|_| offset > 0) else { return };
     let new = old.saturating_add(offset);
     section.id = Some(new);
     change_peer_id(section, old, new);
 }
 
-pub fn change_peer_id(section: &mut CoordinatorSection, old: u64, new: u64) {
+pub(crate) fn change_peer_id(section: &mut CoordinatorSection, old: u64, new: u64) {
     for peer in &mut section.peers {
         if let Some(address) = peer.trim().strip_prefix(&format!("{old}@")) {
             *peer = format!("{new}@{address}");

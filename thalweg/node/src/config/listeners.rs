@@ -77,7 +77,7 @@ impl FromStr for Advertise {
 ///
 /// # Errors
 /// What does not fit together; the file, a flag or a variable is at fault.
-pub fn listeners(
+pub(super) fn listeners(
     listen: &[Listen],
     advertised: &[Advertise],
     inter_broker: Option<&str>,
@@ -155,12 +155,12 @@ pub(super) fn listener_name(text: &str) -> Result<String, String> {
 }
 
 /// Deserializes with [`values::socket_address`].
-pub fn address<'de, D: Deserializer<'de>>(from: D) -> Result<SocketAddr, D::Error> {
+pub(super) fn address<'de, D: Deserializer<'de>>(from: D) -> Result<SocketAddr, D::Error> {
     values::socket_address(&String::deserialize(from)?).map_err(serde::de::Error::custom)
 }
 
 /// One word, or a list of words.
-pub fn words<'de, D: Deserializer<'de>, T: FromStr<Err = String>>(from: D) -> Result<Vec<T>, D::Error> {
+pub(super) fn words<'de, D: Deserializer<'de>, T: FromStr<Err = String>>(from: D) -> Result<Vec<T>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
     enum Words {

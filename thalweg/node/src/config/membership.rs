@@ -14,7 +14,7 @@ use super::{NodeConfig, Role};
 /// What a node that joined is; kept in its data directory for ever.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Membership {
+pub(crate) struct Membership {
     pub cluster_id: String,
     /// With the role broker.
     pub broker_id: Option<i32>,
@@ -29,7 +29,7 @@ impl Membership {
     ///
     /// # Errors
     /// It cannot be read, or is damaged: says which file.
-    pub fn load(data_dir: &Path) -> Result<Option<Membership>> {
+    pub(crate) fn load(data_dir: &Path) -> Result<Option<Membership>> {
         let path = data_dir.join(FILE);
         let text = match fs::read_to_string(&path) {
             Ok(text) => text,
@@ -48,7 +48,7 @@ impl Membership {
     ///
     /// # Errors
     /// The disk's.
-    pub fn store(&self, data_dir: &Path) -> Result<()> {
+    pub(crate) fn store(&self, data_dir: &Path) -> Result<()> {
         let path = data_dir.join(FILE);
         let message = || format!("cannot write {}", path.display());
         let text = format!("{HEADING}{}", toml::to_string(self).with_context(message)?);
@@ -60,7 +60,7 @@ impl Membership {
     ///
     /// # Errors
     /// The configuration says another number, or a role that the node did not join with.
-    pub fn apply(&self, config: &mut NodeConfig) -> Result<()> {
+    pub(crate) fn apply(&self, config: &mut NodeConfig) -> Result<()> {
         let place = config.data_dir.join(FILE);
         let place = place.display();
         let lacks = |role: &str| {
@@ -102,7 +102,7 @@ impl Membership {
         Ok(())
     }
 
-    pub fn peers(&self) -> impl Iterator<Item = CoordinatorPeer> + '_ {
+    pub(crate) fn peers(&self) -> impl Iterator<Item = CoordinatorPeer> + '_ {
         self.coordinators.iter().filter_map(|peer| peer.parse().ok())
     }
 }
@@ -112,11 +112,11 @@ const HEADING: &str = "# Which node of which cluster this is, as it was told whe
                        # directory for ever.\n";
 
 #[cfg(test)]
-pub mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::node::config::Overrides;
 
-    pub fn membership() -> Membership {
+    pub(crate) fn membership() -> Membership {
         Membership {
             cluster_id: "AAAAAAAAAAAAAAAAAAAAAA".to_owned(),
             broker_id: Some(2),
@@ -125,7 +125,7 @@ pub mod tests {
         }
     }
 
-    pub fn config(data_dir: &Path) -> NodeConfig {
+    pub(crate) fn config(data_dir: &Path) -> NodeConfig {
         let given = Overrides { data_dir: Some(data_dir.to_owned()), ..Overrides::default() };
         NodeConfig::read(None, given).unwrap()
     }

@@ -1,13 +1,13 @@
 //! The configuration of a node, from a file, flags and variables.
 
-pub mod cgroup;
+pub(crate) mod cgroup;
 pub mod console;
 pub mod environment;
-pub mod instance;
+pub(crate) mod instance;
 pub mod join;
 mod kafka;
 mod listeners;
-pub mod membership;
+pub(crate) mod membership;
 pub(crate) mod node_tls;
 mod overrides;
 mod properties;

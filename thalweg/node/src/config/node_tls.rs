@@ -19,7 +19,7 @@ pub fn mode(properties: &Properties, has_ca: bool) -> Option<Mode> {
 }
 
 /// The folder that the operator writes, and the one that the node writes. By default they are the same.
-pub fn dirs(config: &NodeConfig, properties: &Properties) -> (PathBuf, PathBuf) {
+pub(crate) fn dirs(config: &NodeConfig, properties: &Properties) -> (PathBuf, PathBuf) {
     let own = config.data_dir.join(OWN_DIR);
     let provided = match properties.read(keys::NODE_TLS_DIR) {
         "" => own.clone(),
@@ -29,13 +29,13 @@ pub fn dirs(config: &NodeConfig, properties: &Properties) -> (PathBuf, PathBuf) 
 }
 
 /// Whether the node has a CA certificate or had one. A lost file or a forgotten flag must not open its ports.
-pub fn has_ca(provided: &Path, own: &Path) -> bool {
+pub(crate) fn has_ca(provided: &Path, own: &Path) -> bool {
     [provided.join(CA_CERTIFICATE), own.join(CURRENT)].iter().any(|path| may_exist(path))
 }
 
-pub fn may_exist(path: &Path) -> bool {
+pub(crate) fn may_exist(path: &Path) -> bool {
     thalweg_world::fs::exists(path).unwrap_or(true)
 }
 
-pub const OWN_DIR: &str = "identity";
-pub const CURRENT: &str = "current.pem";
+pub(crate) const OWN_DIR: &str = "identity";
+pub(crate) const CURRENT: &str = "current.pem";

@@ -33,7 +33,7 @@ pub fn pairs(texts: &[String]) -> Result<Vec<(String, String)>> {
 ///
 /// # Errors
 /// Lists every property that is unknown, invalid or refused, except those of [`warnings`].
-pub fn parse(texts: &BTreeMap<String, String>) -> Result<Properties> {
+pub(super) fn parse(texts: &BTreeMap<String, String>) -> Result<Properties> {
     let mut properties = Properties::default();
     let problems: Vec<String> = texts
         .iter()
@@ -47,7 +47,7 @@ pub fn parse(texts: &BTreeMap<String, String>) -> Result<Properties> {
 }
 
 /// One line for each unusable setting that [`parse`] skips, and for each switch that cannot be turned off.
-pub fn warnings(texts: &BTreeMap<String, String>) -> Vec<String> {
+pub(super) fn warnings(texts: &BTreeMap<String, String>) -> Vec<String> {
     let optional = texts.iter().filter(|(key, _)| is_optional(key));
     let problems = optional.filter_map(|(key, value)| problem(&mut Properties::default(), key, value));
     let stays_on =
@@ -77,7 +77,7 @@ fn set(properties: &mut Properties, key: &str, value: &str) -> Result<(), String
 }
 
 /// TOML reads `num.partitions = 4` as a table `num` with a key `partitions`; Kafka's names are the dotted whole.
-pub fn flatten<'a>(
+pub(super) fn flatten<'a>(
     prefix: &str,
     table: impl IntoIterator<Item = (&'a String, &'a toml::Value)>,
     texts: &mut BTreeMap<String, String>,

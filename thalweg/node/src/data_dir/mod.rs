@@ -4,7 +4,7 @@ pub mod coordinator;
 pub mod kafka;
 pub(crate) mod mounts;
 pub mod privacy;
-pub mod reserve;
+pub(crate) mod reserve;
 pub(crate) mod watch;
 
 use std::fs::{File, TryLockError};

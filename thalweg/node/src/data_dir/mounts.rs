@@ -12,7 +12,7 @@ use anyhow::{Result, bail};
 use rustix::fs::{Access, access};
 
 /// A `dir` that has the file `marker` is in use, and passes.
-pub fn check(dir: &Path, marker: &str) -> Result<()> {
+pub(crate) fn check(dir: &Path, marker: &str) -> Result<()> {
     if dir.join(marker).exists() {
         return Ok(());
     }

@@ -8,14 +8,14 @@ use thalweg_world::fs;
 use tracing::warn;
 
 /// Gives the reserve in `dir` back to the file system if that is nearly full.
-pub fn release_if_needed(dir: &Path) {
+pub(crate) fn release_if_needed(dir: &Path) {
     if RealDisk.free_bytes(dir).is_ok_and(|free_bytes| free_bytes < BYTES) && fs::remove_file(&dir.join(NAME)).is_ok() {
         warn!(dir = %dir.display(), bytes = BYTES, "the disk is full; using the space that was set aside");
     }
 }
 
 /// Keeps a reserve in each of `dirs` whenever there is plenty of space. Runs until it is dropped.
-pub async fn maintain(dirs: Vec<PathBuf>) {
+pub(crate) async fn maintain(dirs: Vec<PathBuf>) {
     loop {
         let dirs = dirs.clone();
         // Cancelled only at shutdown.

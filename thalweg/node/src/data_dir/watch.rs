@@ -20,7 +20,7 @@ pub(crate) struct PathWatch {
 
 impl PathWatch {
     /// Calls `stop` once one of `paths` is pinned and leads elsewhere. The outermost comes first.
-    pub fn start(paths: Vec<PathBuf>, stop: impl FnOnce() + Send + 'static) -> Result<PathWatch> {
+    pub(crate) fn start(paths: Vec<PathBuf>, stop: impl FnOnce() + Send + 'static) -> Result<PathWatch> {
         let ((running, ended), (report, found)) = (mpsc::channel(), mpsc::channel());
         let watched = paths.clone();
         let watch = move || {
@@ -39,7 +39,7 @@ impl PathWatch {
 
     /// # Errors
     /// The watch has stopped the node, or `outcome` is an error. The outermost path that leads elsewhere replaces either.
-    pub fn finish(self, outcome: Result<()>) -> Result<()> {
+    pub(crate) fn finish(self, outcome: Result<()>) -> Result<()> {
         let Err(error) = self.found.try_recv().map_or(outcome, |cause| Err(cause.into())) else { return Ok(()) };
         // Else: 1. a disk is mounted over the data directory; 2. the broker checks `logs` first, and stops the node;
         // 3. the operator looks for a mount at `logs`.

@@ -19,7 +19,12 @@ use crate::node::identity;
 
 /// # Errors
 /// A property or a setting for an outside schema registry is not valid.
-pub fn settings(config: &NodeConfig, properties: &Properties, schemas: LocalSchemas, clock: Clock) -> Result<Settings> {
+pub(crate) fn settings(
+    config: &NodeConfig,
+    properties: &Properties,
+    schemas: LocalSchemas,
+    clock: Clock,
+) -> Result<Settings> {
     let default_ca = if Path::new(properties.read(keys::SSL_KEYSTORE_LOCATION)) == identity::certificate_path(config) {
         Some(identity::Files::of(config)?.provided.join("ca.pem"))
     } else {

@@ -23,7 +23,7 @@ use crate::node::process::recent_log;
 ///
 /// # Errors
 /// The properties are malformed.
-pub fn install(
+pub(crate) fn install(
     config: &NodeConfig,
     exposition: &Arc<Exposition>,
     broker: Option<&Services>,

@@ -18,7 +18,7 @@ use crate::node::identity;
 
 /// What a lone node with logins closes although it has no certificate.
 #[derive(Clone, Copy)]
-pub struct Closed {
+pub(crate) struct Closed {
     /// The gRPC port and replication.
     pub nodes: bool,
     pub metrics: bool,
@@ -28,7 +28,7 @@ pub struct Closed {
 ///
 /// # Errors
 /// The listeners are invalid.
-pub fn survey(
+pub(crate) fn survey(
     config: &NodeConfig,
     properties: &Properties,
     http: Option<&HttpSettings>,

@@ -24,7 +24,7 @@ use super::readiness::CatchUpGate;
 use crate::node::config::NodeConfig;
 
 /// What the HTTP service shows of a node.
-pub struct Exposition {
+pub(crate) struct Exposition {
     broker: Option<Arc<Metrics>>,
     /// `None` of a node that is no broker.
     services: Option<Arc<Services>>,
@@ -34,7 +34,7 @@ pub struct Exposition {
 }
 
 impl Exposition {
-    pub fn new(
+    pub(crate) fn new(
         broker: Option<Arc<Metrics>>,
         services: Option<Arc<Services>>,
         coordinator: Option<MetricsSource>,
@@ -49,7 +49,7 @@ impl Exposition {
     }
 
     /// Includes this process's coordinator, if it has one, in readiness and in the broker's health report.
-    pub fn with_coordinator(mut self, coordinator: Option<&Coordinator>, config: &NodeConfig) -> Exposition {
+    pub(crate) fn with_coordinator(mut self, coordinator: Option<&Coordinator>, config: &NodeConfig) -> Exposition {
         let Some(coordinator) = coordinator else { return self };
         if let Some(services) = &self.services {
             services.local_coordinator.get_or_init(|| config.coordinator.number());
@@ -59,7 +59,7 @@ impl Exposition {
         self
     }
 
-    pub fn with_exposure(mut self, exposure: Arc<Exposure>) -> Exposition {
+    pub(crate) fn with_exposure(mut self, exposure: Arc<Exposure>) -> Exposition {
         if let Some(services) = &self.services {
             services.report_certificates_to(&exposure);
             services.exposure.get_or_init(|| Arc::clone(&exposure));
@@ -68,13 +68,13 @@ impl Exposition {
         self
     }
 
-    pub fn with_clock_error(mut self, seconds: Gauge) -> Exposition {
+    pub(crate) fn with_clock_error(mut self, seconds: Gauge) -> Exposition {
         let help = "how far the wall clock is ahead while the node does not trust it; otherwise 0";
         self.own.register_with_unit("thalweg_clock_error", help, Unit::Seconds, seconds);
         self
     }
 
-    pub fn with_schemas(mut self, registry: thalweg_schema_registry::Registry) -> Exposition {
+    pub(crate) fn with_schemas(mut self, registry: thalweg_schema_registry::Registry) -> Exposition {
         self.own.register_collector(Box::new(SchemaCollector(registry)));
         self
     }
@@ -221,9 +221,9 @@ impl Collector for CoordinatorCollector {
 }
 
 /// Name, meaning, value.
-pub type Row<'a> = (&'static str, &'static str, &'a AtomicU64);
+pub(crate) type Row<'a> = (&'static str, &'static str, &'a AtomicU64);
 
-pub fn coordinator_gauges(metrics: &CoordinatorMetrics) -> [Row<'_>; 11] {
+pub(crate) fn coordinator_gauges(metrics: &CoordinatorMetrics) -> [Row<'_>; 11] {
     [
         ("thalweg_coordinator_raft_term", "the Raft term", &metrics.raft_term),
         ("thalweg_coordinator_last_log_index", "the last entry in the log", &metrics.last_log_index),
@@ -243,7 +243,7 @@ pub fn coordinator_gauges(metrics: &CoordinatorMetrics) -> [Row<'_>; 11] {
     ]
 }
 
-pub fn coordinator_counters(metrics: &CoordinatorMetrics) -> [Row<'_>; 3] {
+pub(crate) fn coordinator_counters(metrics: &CoordinatorMetrics) -> [Row<'_>; 3] {
     [
         ("thalweg_coordinator_rebalances", "completed group rebalances", &metrics.rebalances),
         ("thalweg_coordinator_commands", "commands committed", &metrics.commands),
@@ -267,7 +267,7 @@ fn transaction_counters(metrics: &TransactionMetrics) -> [Row<'_>; 3] {
     ]
 }
 
-pub const COMMIT_SECONDS: &str = "thalweg_coordinator_commit_seconds";
+pub(crate) const COMMIT_SECONDS: &str = "thalweg_coordinator_commit_seconds";
 
 /// The process as the kernel accounts it, under the names that dashboards know.
 #[derive(Debug)]

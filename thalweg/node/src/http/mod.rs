@@ -1,12 +1,12 @@
 //! HTTP: metrics, health and the console for operators, and the schema registry.
 
-pub mod console;
-pub mod diagnostics;
-pub mod exposure;
-pub mod metrics;
+pub(crate) mod console;
+pub(crate) mod diagnostics;
+pub(crate) mod exposure;
+pub(crate) mod metrics;
 mod readiness;
-pub mod schemas;
-pub mod security;
+pub(crate) mod schemas;
+pub(crate) mod security;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use self::security::{HttpSecurity, LocalAddress};
 
 /// What the pages show; the node implements it over its parts.
-pub trait Status: Send + Sync + 'static {
+pub(super) trait Status: Send + Sync + 'static {
     /// Metrics in the OpenMetrics text form, as many as `tier` has.
     fn metrics(&self, tier: MetricsDetail) -> BoxFuture<'_, String>;
 
@@ -42,7 +42,7 @@ pub trait Status: Send + Sync + 'static {
 ///
 /// # Errors
 /// The address cannot be bound; names it and the key that sets it.
-pub async fn start(
+pub(super) async fn start(
     listen: SocketAddr,
     status: Arc<dyn Status>,
     console: Router,

@@ -25,14 +25,14 @@ use thalweg_world::net::own_address;
 use crate::node::config::NodeConfig;
 
 #[derive(Debug, Default)]
-pub struct CatchUpGate {
+pub(super) struct CatchUpGate {
     has_been_in_sync: AtomicBool,
     is_coordinator_behind: Arc<AtomicBool>,
 }
 
 impl CatchUpGate {
     /// For a node that runs a coordinator. Its task ends once that has caught up, or with the runtime.
-    pub fn with_coordinator(coordinator: &Coordinator, config: &NodeConfig) -> CatchUpGate {
+    pub(super) fn with_coordinator(coordinator: &Coordinator, config: &NodeConfig) -> CatchUpGate {
         let gate = CatchUpGate::default();
         if coordinator.metrics().contact().is_only_voter() {
             return gate;
@@ -60,7 +60,7 @@ impl CatchUpGate {
     ///
     /// # Errors
     /// What the node still waits for.
-    pub fn check(&self, broker: Option<&Services>) -> Result<(), String> {
+    pub(super) fn check(&self, broker: Option<&Services>) -> Result<(), String> {
         if broker.is_some_and(Services::has_stuck_disk) {
             return Err("not serving: a log directory is stuck; `thalweg cluster health` names it".to_owned());
         }

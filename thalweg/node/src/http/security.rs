@@ -47,7 +47,7 @@ use crate::node::identity;
 
 /// The settings of an HTTP port with TLS.
 #[derive(Clone)]
-pub struct HttpSettings {
+pub(crate) struct HttpSettings {
     pub files: ServerFiles,
     /// If false, plain text is accepted too and no login is checked.
     pub is_required: bool,
@@ -58,7 +58,7 @@ impl HttpSettings {
     ///
     /// # Errors
     /// TLS is asked for, and there is no usable certificate.
-    pub fn of(config: &NodeConfig, properties: &Properties) -> Result<Option<HttpSettings>> {
+    pub(crate) fn of(config: &NodeConfig, properties: &Properties) -> Result<Option<HttpSettings>> {
         let text = |key: Key<Text>| properties.read(key);
         let path = |key| Some(text(key)).filter(|path| !path.is_empty()).map(PathBuf::from);
         let is_required = match (text(keys::HTTP_SECURITY), &config.tls) {
@@ -93,7 +93,7 @@ impl HttpSettings {
 
     /// # Errors
     /// The files have become unusable.
-    pub fn load(
+    pub(crate) fn load(
         self,
         properties: &Properties,
         services: Option<Arc<Services>>,
@@ -105,29 +105,34 @@ impl HttpSettings {
     }
 }
 
-pub struct HttpSecurity {
+pub(crate) struct HttpSecurity {
     gate: Arc<HttpGate>,
     is_required: bool,
 }
 
 impl HttpSecurity {
     /// Accepts TLS and plain text, and leaves the logins to the pages.
-    pub fn tls_only(gate: Arc<HttpGate>) -> HttpSecurity {
+    pub(crate) fn tls_only(gate: Arc<HttpGate>) -> HttpSecurity {
         HttpSecurity { gate, is_required: false }
     }
 }
 
 /// The certificate that the client has proven in the TLS handshake.
 #[derive(Clone)]
-pub struct ClientCertificate(pub Arc<CertificateDer<'static>>);
+pub(crate) struct ClientCertificate(pub Arc<CertificateDer<'static>>);
 
 /// The address that the client has connected to.
 #[derive(Clone, Copy)]
-pub struct LocalAddress(pub SocketAddr);
+pub(crate) struct LocalAddress(pub SocketAddr);
 
 /// Serves `pages` until `stop`. Requests get the extensions `ConnectInfo<SocketAddr>`, [`LocalAddress`] and, over TLS,
 /// `Scheme::HTTPS` and any [`ClientCertificate`].
-pub async fn serve(listener: BudgetedListener, pages: Router, security: Option<HttpSecurity>, stop: CancellationToken) {
+pub(crate) async fn serve(
+    listener: BudgetedListener,
+    pages: Router,
+    security: Option<HttpSecurity>,
+    stop: CancellationToken,
+) {
     let security = security.map(Arc::new);
     if let Some(security) = security.clone() {
         tokio::spawn(stop.clone().run_until_cancelled_owned(async move { security.gate.watch_files().await }));
@@ -255,7 +260,7 @@ impl Connection {
 }
 
 /// A header overrides the certificate.
-pub fn login(authorization: Option<&HeaderValue>, certificate: Option<&ClientCertificate>) -> Option<HttpLogin> {
+pub(crate) fn login(authorization: Option<&HeaderValue>, certificate: Option<&ClientCertificate>) -> Option<HttpLogin> {
     match authorization {
         Some(value) => basic_login(value),
         None => certificate.map(|certificate| HttpLogin::Certificate(certificate.0.as_ref().clone())),
@@ -271,8 +276,8 @@ fn basic_login(value: &HeaderValue) -> Option<HttpLogin> {
     Some(HttpLogin::Password { user: user.to_owned(), password: Secret::new(password.to_owned()) })
 }
 
-pub const CHALLENGE: &str = r#"Basic realm="thalweg", charset="UTF-8""#;
-pub const KEYSTORE: Key<Text> = keys::HTTP_SSL_KEYSTORE_LOCATION;
+pub(crate) const CHALLENGE: &str = r#"Basic realm="thalweg", charset="UTF-8""#;
+pub(crate) const KEYSTORE: Key<Text> = keys::HTTP_SSL_KEYSTORE_LOCATION;
 const KEY: Key<Text> = keys::HTTP_SSL_KEY_LOCATION;
 const TRUSTSTORE: Key<Text> = keys::HTTP_SSL_TRUSTSTORE_LOCATION;
 /// The record type that starts every TLS connection.

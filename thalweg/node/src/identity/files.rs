@@ -181,7 +181,7 @@ impl Files {
 
 impl Wanted {
     /// Whether other nodes accept `certified` for this node.
-    pub fn check(&self, trust: &Trust, certified: &Certified) -> Result<()> {
+    pub(super) fn check(&self, trust: &Trust, certified: &Certified) -> Result<()> {
         if !self.has_roles(certified) {
             bail!("the certificate is for {}, and this node is {}", certified.claims.subject, self.subject);
         }
@@ -189,7 +189,7 @@ impl Wanted {
     }
 
     /// Whether a third of its lifetime has passed, it lacks a host, or its CA no longer issues.
-    pub fn is_due(&self, trust: &Trust, certified: &Certified) -> bool {
+    pub(super) fn is_due(&self, trust: &Trust, certified: &Certified) -> bool {
         certified.claims.after_thirds(1) <= now()
             || self.hosts.iter().any(|host| !certified.claims.hosts.contains(host))
             || trust.issuer_only().verify(certified).is_err()

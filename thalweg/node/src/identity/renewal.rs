@@ -40,7 +40,7 @@ struct Failures {
 
 impl Renewal {
     /// Never returns. `digest` is that of the files that were loaded at the start.
-    pub async fn run(self, mut digest: u64) {
+    pub(super) async fn run(self, mut digest: u64) {
         let this = Arc::new(self);
         let (mut failures, mut key_failures) = (Failures::default(), Failures::default());
         let mut refreshed_at: Option<Instant> = None;

@@ -33,7 +33,7 @@ struct Application {
 }
 
 /// Asks until the leading coordinator answers. Stores the certificate that a token with a pin buys.
-pub async fn ask(config: &NodeConfig, address: &str, token: &JoinToken) -> Result<JoinClusterResponse> {
+pub(super) async fn ask(config: &NodeConfig, address: &str, token: &JoinToken) -> Result<JoinClusterResponse> {
     let join = JoinClusterRequest {
         token: token.to_string(),
         broker: config.has_role(Role::Broker),

@@ -26,7 +26,7 @@ use crate::node::data_dir::coordinator::CoordinatorDir;
 ///
 /// The stored coordinators may all be removed between two rounds. The node then asks those that its broker has `heard` of, and
 /// those that its coordinator has recorded. If their addresses have changed, it finds them through `seed`, the address of `--join`.
-pub async fn follow_coordinators(
+pub(crate) async fn follow_coordinators(
     data_dir: PathBuf,
     seed: Option<String>,
     tls: Option<Arc<NodeTls>>,

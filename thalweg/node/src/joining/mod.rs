@@ -3,7 +3,7 @@
 //! A coordinator checks the token and assigns the node's ids. The node stores them in `node.toml`, so later starts need no token.
 
 mod ask;
-pub mod follow;
+pub(crate) mod follow;
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -36,7 +36,7 @@ enum Given<'a> {
 /// # Errors
 /// One sentence with cause and remedy: a token that is garbled, foreign, revoked or expired; a data directory with data of
 /// its own; listeners that the cluster could not reach; a port in use; no node that answers.
-pub async fn join(config: &mut NodeConfig, arguments: &JoinArguments) -> Result<()> {
+pub(super) async fn join(config: &mut NodeConfig, arguments: &JoinArguments) -> Result<()> {
     let token: Option<JoinToken> = arguments.token.as_deref().map(str::parse).transpose().context("--token")?;
     if let Some(known) = Membership::load(&config.data_dir)? {
         if let Some(token) = token.filter(|token| token.cluster_id != known.cluster_id) {
@@ -201,7 +201,7 @@ fn check_ports_are_free(config: &NodeConfig) -> Result<()> {
 }
 
 /// From which of this machine's addresses another one is reached. Nothing is sent.
-pub fn local_address(to: &str) -> Option<IpAddr> {
+pub(super) fn local_address(to: &str) -> Option<IpAddr> {
     let any: [SocketAddr; 2] = [([0, 0, 0, 0], 0).into(), (Ipv6Addr::UNSPECIFIED, 0).into()];
     any.into_iter().find_map(|any| {
         let socket = UdpSocket::bind(any).ok()?;

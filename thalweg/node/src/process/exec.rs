@@ -8,7 +8,7 @@ use std::path::PathBuf;
 /// Returns only if that fails.
 ///
 /// `Command::exec` first stops ignoring SIGPIPE, so a thread that then writes to a closed socket would kill the process.
-pub fn exec(program: PathBuf, arguments: impl IntoIterator<Item = OsString>) -> io::Error {
+pub(crate) fn exec(program: PathBuf, arguments: impl IntoIterator<Item = OsString>) -> io::Error {
     let words = [program.into_os_string()].into_iter().chain(arguments);
     match words.map(|word| CString::new(word.into_vec())).collect::<Result<Vec<_>, _>>() {
         Ok(words) => {

@@ -12,7 +12,7 @@ use tracing::info;
 use crate::node::config::cgroup;
 
 /// Logs the sizes of the buffers, if the node has a budget.
-pub fn log_budget(properties: &Properties) {
+pub(crate) fn log_budget(properties: &Properties) {
     let sizes: Vec<String> = properties.buffer_sizes().map(|(name, bytes)| format!("{name}={bytes}")).collect();
     if !sizes.is_empty() {
         let node_memory_bytes = Some(properties.read(keys::NODE_MEMORY_BYTES)).filter(|bytes| *bytes > 0);
@@ -22,7 +22,7 @@ pub fn log_budget(properties: &Properties) {
 }
 
 /// Runs as long as the node does.
-pub async fn return_freed() {
+pub(crate) async fn return_freed() {
     let mut interval = tokio::time::interval(CHECK_INTERVAL);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut schedule = Schedule::default();

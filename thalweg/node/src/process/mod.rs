@@ -2,9 +2,9 @@
 
 pub(crate) mod exec;
 pub mod logging;
-pub mod memory;
+pub(crate) mod memory;
 mod output_queue;
 pub mod parent;
-pub mod recent_log;
-pub mod shutdown;
+pub(crate) mod recent_log;
+pub(crate) mod shutdown;
 pub mod stdio;

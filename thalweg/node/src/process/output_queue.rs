@@ -30,7 +30,7 @@ struct State {
 
 impl OutputQueue {
     /// The thread ends with the process. It calls `report_dropped` with a count once the stream takes entries again.
-    pub fn start(
+    pub(super) fn start(
         mut stream: impl Write + Send + 'static,
         report_dropped: impl Fn(u64) + Send + 'static,
     ) -> io::Result<Arc<OutputQueue>> {
@@ -47,7 +47,7 @@ impl OutputQueue {
         Ok(queue)
     }
 
-    pub fn push(&self, entry: &[u8]) {
+    pub(super) fn push(&self, entry: &[u8]) {
         let mut state = self.state();
         if state.bytes >= BYTES_MAX {
             state.dropped_count += 1;
@@ -63,7 +63,7 @@ impl OutputQueue {
     }
 
     /// For the end of the process. Gives up after a while.
-    pub fn drain(&self) {
+    pub(super) fn drain(&self) {
         self.wait(self.state(), DRAIN_WAIT);
     }
 

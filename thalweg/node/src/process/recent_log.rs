@@ -12,7 +12,7 @@ use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::Context;
 
 /// Leaves out the levels debug and trace, which may quote requests, and the audit log, which has what users typed as their names.
-pub struct RecentLog;
+pub(crate) struct RecentLog;
 
 impl<S: Subscriber> Layer<S> for RecentLog {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
@@ -28,7 +28,7 @@ impl<S: Subscriber> Layer<S> for RecentLog {
 }
 
 /// Oldest first.
-pub fn entries() -> Vec<Value> {
+pub(crate) fn entries() -> Vec<Value> {
     let mut all: Vec<Entry> = history().lists.iter().flatten().cloned().collect();
     all.sort_by_key(|entry| entry.number);
     let value = |entry: Entry| {

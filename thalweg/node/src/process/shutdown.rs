@@ -13,14 +13,14 @@ use tokio_util::sync::CancellationToken;
 use tracing::error;
 
 /// Must be dropped after the runtimes: the deadline applies until then.
-pub struct Shutdown {
+pub(crate) struct Shutdown {
     stages: Sender<Stage>,
     signalled: CancellationToken,
 }
 
 /// How far the shutdown has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub(crate) enum Stage {
     Requested,
     /// The broker's logs are closed. Nothing that remains affects durability or the time of the next start.
     BrokerStopped,
@@ -31,7 +31,7 @@ impl Shutdown {
     ///
     /// # Errors
     /// The thread cannot be started.
-    pub fn new(timeout: Duration) -> Result<Shutdown> {
+    pub(crate) fn new(timeout: Duration) -> Result<Shutdown> {
         let (stages, reached) = channel();
         let watch = move || {
             if let Some(stage) = overdue(&reached, timeout) {
@@ -47,7 +47,7 @@ impl Shutdown {
     ///
     /// # Errors
     /// The signal handlers cannot be installed.
-    pub fn listen(&self, runtime: &Runtime) -> Result<()> {
+    pub(crate) fn listen(&self, runtime: &Runtime) -> Result<()> {
         let _entered = runtime.enter();
         let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
         let request = self.requester();
@@ -63,7 +63,7 @@ impl Shutdown {
     }
 
     /// A function that stops the node as a signal does.
-    pub fn requester(&self) -> impl FnOnce() + Send + use<> {
+    pub(crate) fn requester(&self) -> impl FnOnce() + Send + use<> {
         let (stages, signalled) = (self.stages.clone(), self.signalled.clone());
         move || {
             let _ = stages.send(Stage::Requested);
@@ -72,16 +72,16 @@ impl Shutdown {
     }
 
     /// Returns once a signal has arrived.
-    pub async fn signalled(&self) {
+    pub(crate) async fn signalled(&self) {
         self.signalled.cancelled().await;
     }
 
     /// Cancelled once a signal has arrived.
-    pub fn token(&self) -> CancellationToken {
+    pub(crate) fn token(&self) -> CancellationToken {
         self.signalled.child_token()
     }
 
-    pub fn reached(&self, stage: Stage) {
+    pub(crate) fn reached(&self, stage: Stage) {
         // The receiver lives as long as any sender.
         let _ = self.stages.send(stage);
     }

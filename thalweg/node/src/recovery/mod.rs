@@ -1,5 +1,5 @@
 //! Brings back a coordinator whose store is damaged, outdated or lost.
 
 pub mod rebuild;
-pub mod recall;
+pub(crate) mod recall;
 pub mod restored_id;

@@ -28,7 +28,7 @@ use crate::node::data_dir::coordinator::CoordinatorDir;
 
 /// A cluster with a working majority expects this coordinator at this address.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Recalled {
+pub(crate) struct Recalled {
     cluster_id: String,
     /// `id@host:port`.
     coordinators: Vec<String>,
@@ -37,7 +37,7 @@ pub struct Recalled {
 }
 
 /// Returns once a recall is confirmed. A node with other members, or one that joined, is never recalled.
-pub async fn confirmed(config: &NodeConfig, coordinator: &Coordinator) -> Recalled {
+pub(crate) async fn confirmed(config: &NodeConfig, coordinator: &Coordinator) -> Recalled {
     let mut recalls = coordinator.recalls();
     recalls.mark_changed();
     while recalls.changed().await.is_ok() {
@@ -102,7 +102,7 @@ impl Recalled {
 }
 
 /// Stores `failure` for the next start if it is a recall, and returns whether it did. The broker has stopped.
-pub fn store(config: &NodeConfig, coordinator: Option<&Coordinator>, failure: &Error) -> bool {
+pub(crate) fn store(config: &NodeConfig, coordinator: Option<&Coordinator>, failure: &Error) -> bool {
     let (Some(recalled), Some(coordinator)) = (failure.downcast_ref::<Recalled>(), coordinator) else { return false };
     let stored = if coordinator.is_waiting_to_found() {
         CoordinatorDir::new(&config.data_dir).write_members(&recalled.peers())
@@ -118,7 +118,7 @@ pub fn store(config: &NodeConfig, coordinator: Option<&Coordinator>, failure: &E
 ///
 /// # Errors
 /// That cluster may have acknowledged records, so the operator decides; or the disk's.
-pub fn resume(config: &NodeConfig) -> Result<()> {
+pub(crate) fn resume(config: &NodeConfig) -> Result<()> {
     let path = config.data_dir.join(FILE);
     let recalled: Recalled = match fs::read_to_string(&path) {
         Err(cause) if cause.kind() == ErrorKind::NotFound => return Ok(()),

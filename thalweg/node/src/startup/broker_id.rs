@@ -24,7 +24,7 @@ use tracing::{info, warn};
 ///
 /// # Errors
 /// The log directories cannot be read.
-pub async fn choose(config: &BrokerConfig, preferred: Option<u16>) -> Result<Option<NodeId>> {
+pub(super) async fn choose(config: &BrokerConfig, preferred: Option<u16>) -> Result<Option<NodeId>> {
     // A node with a certificate always has an id by now, so the call below needs no TLS.
     let (None, Some(preferred)) = (config.broker_id, preferred.map(i32::from)) else { return Ok(config.broker_id) };
     let id = match thalweg_broker::stored_identity(&RealDisk, &config.log_dirs)? {

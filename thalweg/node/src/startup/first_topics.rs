@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info};
 
 /// Returns when the topics exist, or after a few seconds; a topic that needs more brokers is then created in the background.
-pub async fn create(broker: Option<&Broker>, topics: &[NewTopic]) {
+pub(super) async fn create(broker: Option<&Broker>, topics: &[NewTopic]) {
     let Some(broker) = broker.filter(|_| !topics.is_empty()) else { return };
     let (services, topics) = (Arc::clone(broker.services()), topics.to_vec());
     // Ends with the runtime.

@@ -16,7 +16,7 @@ use crate::node::data_dir::coordinator::CoordinatorDir;
 use crate::node::recovery::rebuild;
 
 /// Refuses an empty node whose peers have no cluster yet. An existing cluster decides by its feature level.
-pub async fn check_new_cluster(config: &NodeConfig) -> Result<()> {
+pub(super) async fn check_new_cluster(config: &NodeConfig) -> Result<()> {
     if !is_missing(config)? || config.joined.is_some() || is_alone(config)? || has_data(config) {
         return Ok(());
     }
@@ -32,12 +32,12 @@ pub async fn check_new_cluster(config: &NodeConfig) -> Result<()> {
 }
 
 /// The coordinator also looks for other nodes in the metadata.
-pub fn wants_private_port(config: &NodeConfig) -> Result<bool> {
+pub(super) fn wants_private_port(config: &NodeConfig) -> Result<bool> {
     Ok(is_missing(config)? && is_alone(config)?)
 }
 
 /// Says what the missing choice means for this run.
-pub fn log(config: &NodeConfig, coordinator: Option<&Coordinator>) -> Result<()> {
+pub(super) fn log(config: &NodeConfig, coordinator: Option<&Coordinator>) -> Result<()> {
     match coordinator.filter(|coordinator| coordinator.is_private()).map(Coordinator::local_addr) {
         Some(address) if !config.coordinator.listen.ip().is_loopback() => warn!(
             "this node has logins and no node identity, so its gRPC port listens on {address} instead of {}, and other \

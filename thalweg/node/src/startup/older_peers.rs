@@ -26,7 +26,7 @@ enum Verdict {
 }
 
 /// The first coordinator that knows decides, so one that is down delays no start.
-pub async fn check(config: &NodeConfig) -> Result<()> {
+pub(super) async fn check(config: &NodeConfig) -> Result<()> {
     let coordinators = rebuild::other_coordinators(config)?.into_iter().map(|peer| peer.address);
     let addresses = BTreeSet::from_iter(coordinators.chain(config.broker.coordinators.iter().cloned()));
     let asked = addresses.iter().map(async |address| (address, timeout(PATIENCE, ask(config, address)).await));

@@ -23,7 +23,7 @@ use crate::node::identity;
 use crate::node::recovery::rebuild;
 
 /// Stores `dismissal` for the next start if it reports this node's removal, and returns whether it did.
-pub fn note_removal(config: &NodeConfig, dismissal: Dismissal) -> bool {
+pub(super) fn note_removal(config: &NodeConfig, dismissal: Dismissal) -> bool {
     let Some(refused) = refused_part(config, dismissal) else { return false };
     let stored = InstanceFile::load(&config.data_dir)
         .and_then(|file| InstanceFile { removed: Some(refused), ..file }.store(&config.data_dir));
@@ -34,7 +34,7 @@ pub fn note_removal(config: &NodeConfig, dismissal: Dismissal) -> bool {
 ///
 /// # Errors
 /// The disk's.
-pub async fn resume(config: &mut NodeConfig) -> Result<()> {
+pub(super) async fn resume(config: &mut NodeConfig) -> Result<()> {
     let mut file = InstanceFile::load(&config.data_dir)?;
     let Some(refused) = file.removed.take().filter(|_| config.instance.is_some()) else { return Ok(()) };
     if file.member == config.instance {
@@ -74,7 +74,7 @@ pub async fn resume(config: &mut NodeConfig) -> Result<()> {
 ///
 /// # Errors
 /// The peers are malformed.
-pub async fn adopt_peer_ids(config: &mut NodeConfig) -> Result<()> {
+pub(super) async fn adopt_peer_ids(config: &mut NodeConfig) -> Result<()> {
     if config.instance.is_none() {
         return Ok(());
     }
@@ -93,7 +93,7 @@ pub async fn adopt_peer_ids(config: &mut NodeConfig) -> Result<()> {
 }
 
 /// Records that this instance is a member. Its broker has registered.
-pub async fn record_membership(config: NodeConfig) {
+pub(super) async fn record_membership(config: NodeConfig) {
     if config.instance.is_none() {
         return;
     }

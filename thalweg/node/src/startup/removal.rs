@@ -19,13 +19,13 @@ use crate::node::http;
 use crate::node::process::parent::StopWith;
 use crate::node::process::shutdown::Shutdown;
 
-pub fn is_removal(error: &anyhow::Error) -> bool {
+pub(super) fn is_removal(error: &anyhow::Error) -> bool {
     let failure = error.downcast_ref::<RoleFailure>();
     failure.is_some_and(|failure| failure.dismissal.is_some() && Dismissal::is_removal(&failure.message))
 }
 
 /// Warns if the node stops although its broker is still needed, as when a voter was removed while it was down.
-pub fn warn_of_replicas(error: &anyhow::Error, broker: &Broker) {
+pub(super) fn warn_of_replicas(error: &anyhow::Error, broker: &Broker) {
     let dismissal = error.downcast_ref::<RoleFailure>().and_then(|failure| failure.dismissal);
     let services = broker.services();
     let Some(id) = services.registered_id() else { return };
@@ -43,7 +43,7 @@ pub fn warn_of_replicas(error: &anyhow::Error, broker: &Broker) {
 ///
 /// # Errors
 /// The threads or the HTTP port cannot be started.
-pub fn finish(config: &NodeConfig, reason: &anyhow::Error, has_served: bool, stop_with: StopWith) -> Result<()> {
+pub(super) fn finish(config: &NodeConfig, reason: &anyhow::Error, has_served: bool, stop_with: StopWith) -> Result<()> {
     if has_served {
         info!(%reason, "this node was removed from the cluster");
     } else {
@@ -66,7 +66,7 @@ pub fn finish(config: &NodeConfig, reason: &anyhow::Error, has_served: bool, sto
 }
 
 /// Stays live and never ready.
-pub async fn stay_out(config: &NodeConfig, reason: &'static str) -> Result<()> {
+pub(super) async fn stay_out(config: &NodeConfig, reason: &'static str) -> Result<()> {
     http::start(config.http.listen, Arc::new(Removed(reason)), Router::new(), CancellationToken::new(), None, false)
         .await?;
     info!("{reason}");

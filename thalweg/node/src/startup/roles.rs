@@ -21,7 +21,7 @@ use crate::node::config::{CoordinatorSection, NodeConfig, Role, log_dirs};
 use crate::node::joining;
 
 /// Fails if a setting is missing that protected this node's broker in its last run.
-pub fn check_safeguards(config: &NodeConfig, properties: &Properties) -> Result<()> {
+pub(super) fn check_safeguards(config: &NodeConfig, properties: &Properties) -> Result<()> {
     if !config.has_role(Role::Broker) {
         return Ok(());
     }
@@ -29,7 +29,7 @@ pub fn check_safeguards(config: &NodeConfig, properties: &Properties) -> Result<
     thalweg_broker::check_safeguards(&RealDisk, &log_dirs(config), properties, &listeners).map_err(anyhow::Error::msg)
 }
 
-pub async fn start_coordinator(
+pub(super) async fn start_coordinator(
     config: &NodeConfig,
     store: ReopeningStore,
     properties: &Properties,
@@ -127,14 +127,14 @@ fn coordinator_settings(properties: &Properties) -> CoordinatorSettings {
 }
 
 /// The cluster in which a broker with new directories registers. Without a sender or an id: any.
-pub fn cluster_id(config: &NodeConfig, coordinator: Option<&Coordinator>) -> watch::Receiver<Option<TopicId>> {
+pub(super) fn cluster_id(config: &NodeConfig, coordinator: Option<&Coordinator>) -> watch::Receiver<Option<TopicId>> {
     match coordinator.filter(|_| config.broker.coordinators.is_empty()) {
         Some(own) => own.cluster_id(),
         None => watch::channel(config.joined.as_deref().and_then(TopicId::from_base64)).1,
     }
 }
 
-pub fn broker_config(
+pub(super) fn broker_config(
     config: &NodeConfig,
     properties: Properties,
     coordinator: Option<&Coordinator>,

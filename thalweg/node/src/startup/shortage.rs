@@ -22,13 +22,13 @@ use crate::node::identity;
 use crate::node::recovery::rebuild;
 
 /// As [`identity::start`].
-pub async fn load_identity(config: &mut NodeConfig) -> Result<()> {
+pub(super) async fn load_identity(config: &mut NodeConfig) -> Result<()> {
     reserve::release_if_needed(&config.data_dir);
     wait_for_space(async || identity::start(config)).await
 }
 
 /// As [`rebuild::open_store`]. Until `stop`, the store also outlasts later shortages.
-pub async fn open_store(config: &mut NodeConfig, stop: CancellationToken) -> Result<ReopeningStore> {
+pub(super) async fn open_store(config: &mut NodeConfig, stop: CancellationToken) -> Result<ReopeningStore> {
     let data_dir = config.data_dir.clone();
     reserve::release_if_needed(&data_dir);
     let store = wait_for_space(async || rebuild::open_store(config).await).await?;
@@ -41,7 +41,7 @@ pub async fn open_store(config: &mut NodeConfig, stop: CancellationToken) -> Res
 }
 
 /// As [`Broker::start`].
-pub async fn start_broker(
+pub(super) async fn start_broker(
     config: BrokerConfig,
     clock: Clock,
     tls: Option<Arc<NodeTls>>,

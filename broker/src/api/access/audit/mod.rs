@@ -1,6 +1,6 @@
 //! The audit log of denials and administrative changes. It holds no secret.
 
-pub mod offsets;
+pub(crate) mod offsets;
 mod requests;
 
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use crate::api::request::{ConnectionInfo, RequestContext};
 use crate::api::services::Services;
 
 /// A request type cannot have a handler without this trait.
-pub trait Audited: Request {
+pub(crate) trait Audited: Request {
     /// The administrative changes that the request asks for.
     fn changes(&self, _services: &Services) -> Changes {
         Changes::default()
@@ -37,7 +37,7 @@ pub trait Audited: Request {
 }
 
 /// Who sent a request.
-pub struct Author {
+pub(crate) struct Author {
     caller: Arc<Caller>,
     connection: Arc<ConnectionInfo>,
     api: Api,
@@ -59,11 +59,11 @@ macro_rules! audit {
 
 impl Author {
     /// Call it in the connection's task.
-    pub fn of(cx: &RequestContext) -> Author {
+    pub(crate) fn of(cx: &RequestContext) -> Author {
         Author { caller: cx.caller(), connection: Arc::clone(&cx.connection), api: cx.header.api }
     }
 
-    pub fn log(&self, changes: &Changes) {
+    pub(crate) fn log(&self, changes: &Changes) {
         for Change { what, before, after } in &changes.lines {
             audit!(self, "admin", change = what.as_str(), before = before.as_deref(), after = after.as_deref());
         }

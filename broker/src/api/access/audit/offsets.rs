@@ -17,7 +17,7 @@ use crate::cluster::share_client;
 type Committed = Result<v1::GroupCommitResult, ErrorCode>;
 
 /// Sends a commit that names no member, and audits it if the coordinator finds that it was a reset.
-pub async fn commit(services: &Services, cx: &RequestContext, commit: v1::GroupCommit) -> Committed {
+pub(crate) async fn commit(services: &Services, cx: &RequestContext, commit: v1::GroupCommit) -> Committed {
     let (author, group) = (Author::of(cx), format!("{:.255}", commit.group_id));
     let user = Some(author.caller.principal.clone());
     let sent = services.groups.begin_commit(v1::GroupCommit { user, ..commit });
@@ -58,7 +58,7 @@ impl Drop for Uncancelled {
 ///
 /// # Errors
 /// The coordinators do not answer. The change must not be attempted, because its former values would be on no record.
-pub async fn before_deleting_groups(
+pub(crate) async fn before_deleting_groups(
     services: &Services,
     cx: &RequestContext,
     group_ids: &[String],
@@ -74,7 +74,7 @@ pub async fn before_deleting_groups(
 }
 
 /// As [`before_deleting_groups`], for some offsets of one group.
-pub async fn before_deleting(
+pub(crate) async fn before_deleting(
     services: &Services,
     cx: &RequestContext,
     request: &v1::DeleteOffsetsRequest,
@@ -86,7 +86,7 @@ pub async fn before_deleting(
 }
 
 /// As [`before_deleting_groups`], for the start offsets that a reset sets or deletes.
-pub async fn before_share_reset(
+pub(crate) async fn before_share_reset(
     services: &Services,
     cx: &RequestContext,
     reset: &v1::ShareReset,

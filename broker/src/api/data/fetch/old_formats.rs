@@ -34,7 +34,7 @@ pub(crate) struct Reservation {
 
 impl Reservation {
     /// Resolves when it has been held for long, and another response waits for memory.
-    pub async fn reclaimed(&self) {
+    pub(crate) async fn reclaimed(&self) {
         self.budget.reclaimed(Some(&self.share)).await;
     }
 }

@@ -16,25 +16,25 @@ pub(super) struct Prompter<'a> {
 }
 
 impl<'a> Prompter<'a> {
-    pub fn new(prompts: &'a mut Prompts) -> Prompter<'a> {
+    pub(super) fn new(prompts: &'a mut Prompts) -> Prompter<'a> {
         Prompter { prompts, chosen: BTreeSet::new() }
     }
 
     /// Fails the partitions that get a prompt. `wanted` are those of the reader.
-    pub fn apply(&mut self, wanted: &[Wanted], reader: &mut Reader<'_>) {
+    pub(super) fn apply(&mut self, wanted: &[Wanted], reader: &mut Reader<'_>) {
         if self.choose(wanted) {
             reader.refuse_partitions(ErrorCode::NotLeaderOrFollower, |wanted| self.has_chosen(wanted));
         }
     }
 
     /// Waits until one of the partitions gets a prompt.
-    pub async fn until_due(&mut self, cluster: &ClusterContext, wanted: &[Wanted]) {
+    pub(super) async fn until_due(&mut self, cluster: &ClusterContext, wanted: &[Wanted]) {
         while !self.choose(wanted) {
             cluster.until_turn(self.prompts).await;
         }
     }
 
-    pub fn has_chosen(&self, wanted: &Wanted) -> bool {
+    pub(super) fn has_chosen(&self, wanted: &Wanted) -> bool {
         self.chosen.contains(&id_of(wanted))
     }
 

@@ -36,13 +36,13 @@ pub(crate) struct Checker<'a> {
 type Checked = Result<(Bytes, BatchHeader), AppendOutcome>;
 
 impl<'a> Checker<'a> {
-    pub fn new(services: &'a Services, version: i16, history: &'a mut CodecHistory) -> Checker<'a> {
+    pub(crate) fn new(services: &'a Services, version: i16, history: &'a mut CodecHistory) -> Checker<'a> {
         let image =
             Some(services.next_image()).filter(|image| !image.full_limits.is_empty()).map(|image| Arc::clone(&*image));
         Checker { services, now: services.clock.bounds().latest, version, history, codec_time: Duration::ZERO, image }
     }
 
-    pub async fn check(&mut self, partition: &Partition, batch: Bytes) -> Checked {
+    pub(crate) async fn check(&mut self, partition: &Partition, batch: Bytes) -> Checked {
         partition.check_leader(LeaderEpoch::NONE).map_err(AppendOutcome::failed)?;
         if let Some(limit) = self.image.as_ref().and_then(|image| image.full_limit(partition.topic.as_str())) {
             return Err(full(&limit.name));

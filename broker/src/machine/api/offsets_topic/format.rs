@@ -9,14 +9,14 @@ use thalweg_proto::v1::{GroupRecord, OffsetRecord, Record};
 
 /// A record of the topic.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Entry {
+pub(crate) struct Entry {
     pub key: Vec<u8>,
     /// `None` is a tombstone.
     pub value: Option<Vec<u8>>,
 }
 
 /// `None` for a kind that the topic does not hold.
-pub fn entry(record: &Record) -> Option<Entry> {
+pub(crate) fn entry(record: &Record) -> Option<Entry> {
     let (key, value) = match record.kind.as_ref()? {
         Kind::Offset(one) => (offset_key(&one.group_id, &one.topic, one.partition), Some(offset_value(one))),
         Kind::OffsetRemoved(one) => (offset_key(&one.group_id, &one.topic, one.partition), None),
@@ -28,7 +28,7 @@ pub fn entry(record: &Record) -> Option<Entry> {
 }
 
 /// Whether `key` is of a type that [`entry`] makes.
-pub fn is_key(key: &[u8]) -> bool {
+pub(crate) fn is_key(key: &[u8]) -> bool {
     [OFFSET_KEY, GROUP_KEY].iter().any(|version| key.starts_with(&version.to_be_bytes()))
 }
 

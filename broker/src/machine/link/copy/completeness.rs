@@ -15,52 +15,52 @@ pub(super) struct Completeness {
 }
 
 impl Completeness {
-    pub fn new(now: MonoTime, ms_ago: i64, is_reported: bool) -> Completeness {
+    pub(super) fn new(now: MonoTime, ms_ago: i64, is_reported: bool) -> Completeness {
         let at_ms = millis(now).saturating_sub(ms_ago.max(0));
         Completeness { at_ms, goal: None, reported_ms: is_reported.then_some(at_ms), has_caught_up: false }
     }
 
     /// Takes the coordinators' time again, because the wall clock may have been ahead when it was first read. A time in the
     /// future says nothing.
-    pub fn confirm(&mut self, now: MonoTime, ms_ago: i64) {
+    pub(super) fn confirm(&mut self, now: MonoTime, ms_ago: i64) {
         if ms_ago >= 0 {
             self.at_ms = self.at_ms.max(millis(now).saturating_sub(ms_ago));
         }
     }
 
-    pub fn age_ms(&self, now: MonoTime) -> i64 {
+    pub(super) fn age_ms(&self, now: MonoTime) -> i64 {
         millis(now).saturating_sub(self.at_ms)
     }
 
     /// Whether the records that the copy lacks have just reached the source.
-    pub fn is_live(&self, now: MonoTime) -> bool {
+    pub(super) fn is_live(&self, now: MonoTime) -> bool {
         self.has_caught_up && self.age_ms(now) <= LIVE_LAG_MS_MAX
     }
 
     /// A copy without records needs no tombstone from before its first read.
-    pub fn begins(&mut self, sent_at: MonoTime) {
+    pub(super) fn begins(&mut self, sent_at: MonoTime) {
         *self = Completeness { at_ms: millis(sent_at), goal: None, reported_ms: None, has_caught_up: false };
     }
 
-    pub fn source_ends_at(&mut self, end: Offset, sent_at: MonoTime) {
+    pub(super) fn source_ends_at(&mut self, end: Offset, sent_at: MonoTime) {
         self.goal.get_or_insert((end, millis(sent_at)));
     }
 
     /// Returns whether the copy has reached an end of the source with this commit.
-    pub fn committed(&mut self, end: Offset) -> bool {
+    pub(super) fn committed(&mut self, end: Offset) -> bool {
         let Some((_, at_ms)) = self.goal.take_if(|(goal, _)| *goal <= end) else { return false };
         (self.at_ms, self.has_caught_up) = (self.at_ms.max(at_ms), true);
         true
     }
 
     /// The time to store, so that a new leader loses at most a quarter of `tombstone_ms`.
-    pub fn take_report(&mut self, tombstone_ms: i64) -> Option<i64> {
+    pub(super) fn take_report(&mut self, tombstone_ms: i64) -> Option<i64> {
         let interval_ms = (tombstone_ms / 4).max(REPORT_INTERVAL_MS_MIN);
         let is_due = self.reported_ms.is_none_or(|reported| self.at_ms.saturating_sub(reported) >= interval_ms);
         is_due.then(|| *self.reported_ms.insert(self.at_ms))
     }
 
-    pub fn report_failed(&mut self) {
+    pub(super) fn report_failed(&mut self) {
         self.reported_ms = None;
     }
 }

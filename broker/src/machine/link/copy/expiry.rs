@@ -46,7 +46,7 @@ impl Expired {
 }
 
 impl Overtaken {
-    pub fn of(assignment: &Assignment, cursor: &Cursor, now: MonoTime) -> Overtaken {
+    pub(super) fn of(assignment: &Assignment, cursor: &Cursor, now: MonoTime) -> Overtaken {
         let Retention { expired_at_zero_ms, has_size_limit } = assignment.retention;
         // Such a copy cannot continue, because the skipped offsets may have held tombstones for its records.
         let is_compacted = assignment.tombstone_ms.is_some() && !mutant!("link-skipped-tombstones");

@@ -100,7 +100,7 @@ pub(super) enum Check {
 }
 
 impl PartitionCopy {
-    pub fn new(now: MonoTime, assignment: Assignment, jitter: f64) -> PartitionCopy {
+    pub(super) fn new(now: MonoTime, assignment: Assignment, jitter: f64) -> PartitionCopy {
         PartitionCopy {
             completeness: Completeness::new(now, assignment.complete_ms_ago, assignment.is_reported),
             expired: assignment.expired,
@@ -122,7 +122,7 @@ impl PartitionCopy {
         }
     }
 
-    pub fn reassigned(mut self, now: MonoTime, assignment: Assignment) -> PartitionCopy {
+    pub(super) fn reassigned(mut self, now: MonoTime, assignment: Assignment) -> PartitionCopy {
         if (assignment.epoch, assignment.mode) != (self.assignment.epoch, self.assignment.mode) {
             self.stop();
             self.succeeded();
@@ -135,26 +135,26 @@ impl PartitionCopy {
         PartitionCopy { assignment, ..self }
     }
 
-    pub fn ticket(&self) -> Ticket {
+    pub(super) fn ticket(&self) -> Ticket {
         Ticket { key: self.assignment.key, epoch: self.assignment.epoch, generation: self.generation }
     }
 
-    pub fn is_led_by(&self, broker: NodeId) -> bool {
+    pub(super) fn is_led_by(&self, broker: NodeId) -> bool {
         self.leader.is_some_and(|(leader, _)| leader == broker)
     }
 
-    pub fn needs_leader(&self, now: MonoTime) -> bool {
+    pub(super) fn needs_leader(&self, now: MonoTime) -> bool {
         matches!(self.stage, Stage::Reading(_)) && self.leader.is_none() && self.retry_at <= now
     }
 
     /// Whether a fetch would be answered at once.
-    pub fn is_behind(&self) -> bool {
+    pub(super) fn is_behind(&self) -> bool {
         let Stage::Reading(cursor) = &self.stage else { return false };
         cursor.check != Check::Done || cursor.seek.is_some() || self.seen.is_none_or(|seen| seen.end > cursor.end)
     }
 
     /// What to fetch; `None` while the partition has no leader, or waits for its log.
-    pub fn read(&self) -> Option<Read> {
+    pub(super) fn read(&self) -> Option<Read> {
         let (Stage::Reading(cursor), Some((_, source_epoch))) = (&self.stage, self.leader) else { return None };
         // Else: 1. the copy skips a tombstone; 2. the leader dies before the trim; 3. the next one keeps the deleted key.
         let awaits_trim = cursor.seek.is_some() && cursor.trimmable >= cursor.end && cursor.start < cursor.end;
@@ -172,7 +172,7 @@ impl PartitionCopy {
     }
 
     /// `generation` is new.
-    pub fn tick(&mut self, now: MonoTime, generation: u64, out: &mut Outbox) {
+    pub(super) fn tick(&mut self, now: MonoTime, generation: u64, out: &mut Outbox) {
         if self.assignment.expired.end.max(self.reported_expired.end) < self.expired.end {
             self.reported_expired = self.expired;
             out.reports.push(Report { ticket: self.ticket(), news: News::Expired(self.expired) });
@@ -199,7 +199,7 @@ impl PartitionCopy {
         }
     }
 
-    pub fn inspected(&mut self, now: MonoTime, tail: Result<Tail, LocalError>, out: &mut Outbox) {
+    pub(super) fn inspected(&mut self, now: MonoTime, tail: Result<Tail, LocalError>, out: &mut Outbox) {
         let tail = match tail {
             Ok(tail) => tail,
             Err(error) => return self.local_failed(now, error, out),
@@ -223,7 +223,7 @@ impl PartitionCopy {
         }));
     }
 
-    pub fn looked_up(&mut self, now: MonoTime, topic: &SourceTopic, out: &mut Outbox) {
+    pub(super) fn looked_up(&mut self, now: MonoTime, topic: &SourceTopic, out: &mut Outbox) {
         let (expected, index) = (self.assignment.source_id, self.assignment.key.1);
         match topic {
             SourceTopic::Error(error) => self.source_failed(now, error.clone()),
@@ -239,7 +239,7 @@ impl PartitionCopy {
         }
     }
 
-    pub fn appended(&mut self, now: MonoTime, outcome: Result<u64, LocalError>, out: &mut Outbox) {
+    pub(super) fn appended(&mut self, now: MonoTime, outcome: Result<u64, LocalError>, out: &mut Outbox) {
         let Stage::Reading(cursor) = &mut self.stage else { return };
         match outcome {
             Ok(open_transaction_count) => {
@@ -253,7 +253,7 @@ impl PartitionCopy {
         }
     }
 
-    pub fn compared(&mut self, now: MonoTime, agrees: Result<bool, LocalError>, out: &mut Outbox) {
+    pub(super) fn compared(&mut self, now: MonoTime, agrees: Result<bool, LocalError>, out: &mut Outbox) {
         let Stage::Reading(cursor) = &mut self.stage else { return };
         let Check::Comparing { source, is_valid } = cursor.check else { return };
         match agrees {
@@ -267,7 +267,7 @@ impl PartitionCopy {
         }
     }
 
-    pub fn trimmed(&mut self, now: MonoTime, start: Option<Offset>) {
+    pub(super) fn trimmed(&mut self, now: MonoTime, start: Option<Offset>) {
         if let Stage::Reading(cursor) = &mut self.stage {
             (cursor.start, cursor.trim_at) = (start.unwrap_or(cursor.start), Some(now.plus(TRIM_INTERVAL)));
             if start.is_none() {
@@ -276,7 +276,7 @@ impl PartitionCopy {
         }
     }
 
-    pub fn cleared(&mut self, now: MonoTime, end: Result<Offset, LocalError>, out: &mut Outbox) {
+    pub(super) fn cleared(&mut self, now: MonoTime, end: Result<Offset, LocalError>, out: &mut Outbox) {
         match end {
             Ok(end) => {
                 self.open_transaction_count = 0;
@@ -287,7 +287,7 @@ impl PartitionCopy {
     }
 
     /// After a report that ends the work, the mode changes. If it does not, the report was lost or an operator asked for a retry.
-    pub fn reported(&mut self, now: MonoTime, news: &News, is_accepted: bool) {
+    pub(super) fn reported(&mut self, now: MonoTime, news: &News, is_accepted: bool) {
         match news {
             News::Complete(_) | News::Expired(_) if is_accepted => {}
             News::Expired(_) => self.reported_expired = Expired::default(),
@@ -299,7 +299,7 @@ impl PartitionCopy {
         }
     }
 
-    pub fn status(&self, now: MonoTime, log: Range<Offset>) -> LinkedPartitionStatus {
+    pub(super) fn status(&self, now: MonoTime, log: Range<Offset>) -> LinkedPartitionStatus {
         let high_watermark = log.end;
         let lag_count = self.seen.map(|seen| seen.end.since(high_watermark).max(0));
         // A new leader does not know how long the copy has been behind.
@@ -323,7 +323,7 @@ impl PartitionCopy {
     }
 
     /// Looks for the leader again, and checks the last batch before it goes on.
-    pub fn source_failed(&mut self, now: MonoTime, error: String) {
+    pub(super) fn source_failed(&mut self, now: MonoTime, error: String) {
         if let Stage::Reading(cursor) = &mut self.stage {
             (cursor.seek, cursor.silence) = (None, None);
             cursor.check = match cursor.check {
@@ -338,7 +338,7 @@ impl PartitionCopy {
     }
 
     /// Fails the partition if the cause persists. A broker with stale metadata, or a damaged read, can show it once.
-    pub fn doubt(&mut self, now: MonoTime, cause: String, out: &mut Outbox) {
+    pub(super) fn doubt(&mut self, now: MonoTime, cause: String, out: &mut Outbox) {
         self.doubt_count += 1;
         if self.doubt_count > DOUBTS_MAX {
             self.fail(format!("{cause}; {FRESH_COPY}"), out);
@@ -347,17 +347,17 @@ impl PartitionCopy {
         }
     }
 
-    pub fn fail(&mut self, failure: String, out: &mut Outbox) {
+    pub(super) fn fail(&mut self, failure: String, out: &mut Outbox) {
         (self.stage, self.leader, self.doubt_count) = (Stage::Busy, None, 0);
         self.error = Some(failure.clone());
         out.reports.push(Report { ticket: self.ticket(), news: News::Failed(failure) });
     }
 
-    pub fn succeeded(&mut self) {
+    pub(super) fn succeeded(&mut self) {
         (self.error, self.error_count, self.doubt_count) = (None, 0, 0);
     }
 
-    pub fn note_commit(&mut self) {
+    pub(super) fn note_commit(&mut self) {
         if let Stage::Reading(cursor) = &mut self.stage
             && self.completeness.committed(cursor.committed)
         {

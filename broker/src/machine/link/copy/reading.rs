@@ -55,7 +55,7 @@ struct Reading<'a> {
 
 impl PartitionCopy {
     /// Returns whether the answer brought the copy forward.
-    pub fn answered(&mut self, arrival: Arrival, answer: Answer, out: &mut Outbox) -> bool {
+    pub(super) fn answered(&mut self, arrival: Arrival, answer: Answer, out: &mut Outbox) -> bool {
         let (now, ticket) = (arrival.now, self.ticket());
         let (start, end, records, late) = match answer {
             Answer::Records { start, end, records, late } => (start, end, Some(records), late),

@@ -33,7 +33,7 @@ pub(crate) type Reply = Result<Option<Answer>, i16>;
 
 impl SourceSession {
     /// As a consumer with `read_uncommitted`.
-    pub fn request(&mut self, version: i16, reads: &[Read], wait: Duration) -> FetchRequest {
+    pub(crate) fn request(&mut self, version: i16, reads: &[Read], wait: Duration) -> FetchRequest {
         let mut before = std::mem::take(&mut self.partitions);
         if version != self.version || !(1..EPOCH_MAX).contains(&self.epoch) {
             (self.version, self.epoch) = (version, 0);
@@ -84,7 +84,7 @@ impl SourceSession {
     ///
     /// # Errors
     /// The source has refused the whole request with this code.
-    pub fn replies(&mut self, reads: &[Read], response: &FetchResponse) -> Result<Vec<Reply>, i16> {
+    pub(crate) fn replies(&mut self, reads: &[Read], response: &FetchResponse) -> Result<Vec<Reply>, i16> {
         if response.error_code != 0 {
             let is_session_lost = std::mem::take(&mut self.epoch) > 0
                 && SESSION_ERRORS.iter().any(|error| error.code() == response.error_code);

@@ -154,7 +154,7 @@ impl Reach<'_> {
 
 impl<'a> Names<'a> {
     /// No cluster says which transactional ids and new groups belong to a topic, so those of its users count.
-    pub fn of(topics: BTreeSet<&'a str>, acls: &[&'a Acl]) -> Names<'a> {
+    pub(super) fn of(topics: BTreeSet<&'a str>, acls: &[&'a Acl]) -> Names<'a> {
         let allowed = |kind: ResourceType| {
             acls.iter().copied().filter(move |acl| acl.resource_type == kind && acl.permission == Permission::Allow)
         };
@@ -169,7 +169,7 @@ impl<'a> Names<'a> {
     }
 
     /// A literal ACL for each name that `acl` applies to.
-    pub fn narrow(&self, acl: &Acl) -> Vec<Acl> {
+    pub(super) fn narrow(&self, acl: &Acl) -> Vec<Acl> {
         let reach = [
             (ResourceType::Topic, &self.topics),
             (ResourceType::Group, &self.groups),
@@ -183,7 +183,7 @@ impl<'a> Names<'a> {
 }
 
 impl<'a> Rules<'a> {
-    pub fn of(acls: impl IntoIterator<Item = &'a Acl>) -> Rules<'a> {
+    pub(super) fn of(acls: impl IntoIterator<Item = &'a Acl>) -> Rules<'a> {
         let mut rules = Rules { all: acls.into_iter().collect(), wide: BTreeMap::new() };
         for acl in rules.all.iter().copied().filter(|acl| is_wide(acl)) {
             rules.wide.entry(acl.principal.as_str()).or_default().push(acl);
@@ -192,7 +192,7 @@ impl<'a> Rules<'a> {
     }
 
     /// Whether the cluster has this ACL, or a wide one that says the same of its name.
-    pub fn has(&self, acl: &Acl) -> bool {
+    pub(super) fn has(&self, acl: &Acl) -> bool {
         let says_the_same = |wide: &&Acl| {
             wide.covers(&acl.name)
                 && (wide.resource_type, &wide.host, wide.operation, wide.permission)

@@ -120,7 +120,7 @@ pub(super) struct LocalConfig<'a> {
 impl<'a> LocalConfig<'a> {
     /// For a copy that cannot follow its source's configuration: the values last `taken`, without those that delete records. A key
     /// that was changed here stays, because a change of it would replace the local value for good.
-    pub fn keep_everything(self, taken: &'a BTreeMap<String, String>) -> BTreeMap<String, String> {
+    pub(super) fn keep_everything(self, taken: &'a BTreeMap<String, String>) -> BTreeMap<String, String> {
         let follows = |key: &&str| self.effective(self.overrides, key) == self.effective(taken, key);
         let mut values = taken.clone();
         values.extend(RETENTION_KEYS.into_iter().filter(follows).map(|key| (key.to_owned(), UNLIMITED.to_owned())));
@@ -131,7 +131,7 @@ impl<'a> LocalConfig<'a> {
     }
 
     /// A sentence for each key that would have another value under the overrides of the `source`.
-    pub fn differences(self, source: &'a BTreeMap<String, String>) -> Vec<String> {
+    pub(super) fn differences(self, source: &'a BTreeMap<String, String>) -> Vec<String> {
         let keys: BTreeSet<&String> = source.keys().chain(self.overrides.keys()).collect_tree();
         let difference = |key: &String| {
             let (source, here) = (self.effective(source, key), self.effective(self.overrides, key));

@@ -29,7 +29,7 @@ struct Held {
 }
 
 impl Deletions {
-    pub fn written(&mut self, group: &v1::SourceGroup) {
+    pub(crate) fn written(&mut self, group: &v1::SourceGroup) {
         let held = self.groups.entry(group.group_id.clone()).or_default();
         held.is_share = group.is_share_group;
         for offset in &group.offsets {
@@ -37,7 +37,7 @@ impl Deletions {
         }
     }
 
-    pub fn deleted(&mut self, group: &v1::SourceGroup) {
+    pub(crate) fn deleted(&mut self, group: &v1::SourceGroup) {
         let Some(held) = self.groups.get_mut(&group.group_id) else { return };
         for offset in &group.offsets {
             held.offsets.remove(&(offset.topic_id.clone(), offset.partition));
@@ -45,14 +45,14 @@ impl Deletions {
     }
 
     /// The groups to ask for even if the source does not list them, and whether each is a share group.
-    pub fn held_groups(&self, local: &Local, catalog: &Catalog) -> BTreeMap<String, bool> {
+    pub(crate) fn held_groups(&self, local: &Local, catalog: &Catalog) -> BTreeMap<String, bool> {
         let topics = intact_topics(local, catalog);
         let held = self.groups.iter().filter(|(_, held)| held.offsets.keys().any(|(id, _)| topics.contains_key(id)));
         held.map(|(id, held)| (id.clone(), held.is_share)).collect_tree()
     }
 
     /// The offsets to delete. `groups` were read after `catalog`.
-    pub fn observe(
+    pub(crate) fn observe(
         &mut self,
         now: MonoTime,
         local: &Local,

@@ -22,25 +22,25 @@ pub(crate) struct Findings {
 
 impl Findings {
     /// An empty `topic` means all.
-    pub fn miss(&mut self, topic: &str, found: LinkWarning) {
+    pub(crate) fn miss(&mut self, topic: &str, found: LinkWarning) {
         let short = |text: &str| prefix(text, TEXT_BYTES_MAX).to_owned();
         let found = warning(&found.kind, &short(&found.subject), short(&found.text));
         self.warnings.push(found.clone());
         self.missing.insert(Missing { topic: short(topic), warning: found });
     }
 
-    pub fn doubt(&mut self, topic: &str, warning: LinkWarning) {
+    pub(crate) fn doubt(&mut self, topic: &str, warning: LinkWarning) {
         self.doubts.push(Missing { topic: topic.to_owned(), warning });
     }
 
-    pub fn add(&mut self, other: Findings) {
+    pub(crate) fn add(&mut self, other: Findings) {
         self.warnings.extend(other.warnings);
         self.missing.extend(other.missing);
         self.doubts.extend(other.doubts);
     }
 
     /// Adds the stored items that this round cannot disprove, and returns what is to be stored.
-    pub fn settle(&mut self, local: &Local, stored: &BTreeSet<Missing>) -> v1::MissingChanges {
+    pub(crate) fn settle(&mut self, local: &Local, stored: &BTreeSet<Missing>) -> v1::MissingChanges {
         let is_finished = local.is_finished();
         let is_final =
             |one: &Missing| is_finished || local.topics.get(&one.topic).is_some_and(|topic| !topic.is_copied());

@@ -37,14 +37,14 @@ pub(crate) struct Here<'a> {
 
 impl GroupSettings {
     /// The values to set or remove now.
-    pub fn changes(&mut self, now: MonoTime, here: &Here<'_>) -> Vec<v1::ConfigRecord> {
+    pub(crate) fn changes(&mut self, now: MonoTime, here: &Here<'_>) -> Vec<v1::ConfigRecord> {
         let (attempt, is_due) = Attempt::next(self.attempt.take(), self.compare(here).0, now);
         let attempt = self.attempt.insert(attempt);
         if is_due { attempt.change.clone() } else { Vec::new() }
     }
 
     /// After the changes were tried, a value that still differs is missing.
-    pub fn findings(&self, here: &Here<'_>) -> Findings {
+    pub(crate) fn findings(&self, here: &Here<'_>) -> Findings {
         let (changes, mut findings) = self.compare(here);
         for v1::ConfigRecord { name, key, value, .. } in changes {
             let Some(value) = value else { continue };
@@ -58,7 +58,7 @@ impl GroupSettings {
     }
 
     /// The changes that the link may make, and what it cannot copy.
-    pub fn compare(&self, here: &Here<'_>) -> (Vec<v1::ConfigRecord>, Findings) {
+    pub(crate) fn compare(&self, here: &Here<'_>) -> (Vec<v1::ConfigRecord>, Findings) {
         let (mut changes, mut findings, mut owned) = (Vec::new(), Findings::default(), owned(here.local));
         for (id, values) in &self.source {
             match values {

@@ -36,7 +36,7 @@ pub(crate) struct Wanted {
 }
 
 impl Wanted {
-    pub fn take_acls(&mut self, reach: &Reach<'_>, resources: Vec<DescribeAclsResource>) {
+    pub(crate) fn take_acls(&mut self, reach: &Reach<'_>, resources: Vec<DescribeAclsResource>) {
         let mut acls = Vec::new();
         for resource in &resources {
             for entry in &resource.acls {
@@ -63,7 +63,7 @@ impl Wanted {
         self.acls = Some(reach.select(acls, &mut self.warnings));
     }
 
-    pub fn take_quotas(&mut self, entries: &[EntryData]) {
+    pub(crate) fn take_quotas(&mut self, entries: &[EntryData]) {
         let mut quotas = Quotas::new();
         for entry in entries {
             let parts = || entry.entity.iter().map(EntityData::pair);
@@ -93,7 +93,7 @@ impl Wanted {
     }
 
     /// Warns of each user without a password here: the source's SCRAM users, and those that the ACLs and quotas name.
-    pub fn check_users(&mut self, local: &Local, scram_users: &[String]) {
+    pub(crate) fn check_users(&mut self, local: &Local, scram_users: &[String]) {
         let in_acls = self.acls.iter().flatten().filter_map(|acl| acl.principal.strip_prefix("User:"));
         let in_quotas = self.quotas.iter().flat_map(Quotas::keys).filter_map(|(entity, _)| entity.user.as_ref());
         let users = in_acls.chain(in_quotas.filter_map(EntityName::name)).chain(scram_users.iter().map(String::as_str));
@@ -120,7 +120,7 @@ pub(crate) struct Items {
 
 impl Items {
     /// The ACLs and quotas to set or remove.
-    pub fn changes(&mut self, now: MonoTime, local: &Local, wanted: Wanted) -> Option<v1::SourceItems> {
+    pub(crate) fn changes(&mut self, now: MonoTime, local: &Local, wanted: Wanted) -> Option<v1::SourceItems> {
         let items = local.image.linked_items(&local.link.link_id).filter_map(|record| record.item.as_ref());
         self.changes_from(now, local, items, wanted)
     }
@@ -231,17 +231,17 @@ impl Items {
         changes
     }
 
-    pub fn answered(&mut self, refusal: Option<String>) {
+    pub(crate) fn answered(&mut self, refusal: Option<String>) {
         if let Some(attempt) = &mut self.attempt {
             attempt.refusal = refusal;
         }
     }
 
-    pub fn limits_refused(&mut self, refusal: &str) {
+    pub(crate) fn limits_refused(&mut self, refusal: &str) {
         self.differences.push(warning("quota", "", format!("this cluster refuses limits: {refusal}")));
     }
 
-    pub fn findings(&self, local: &Local) -> Findings {
+    pub(crate) fn findings(&self, local: &Local) -> Findings {
         let refusal = self.attempt.as_ref().and_then(|attempt| attempt.refusal.as_ref());
         let refusal = refusal.filter(|_| self.pending != v1::SourceItems::default());
         let refusal =

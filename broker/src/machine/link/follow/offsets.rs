@@ -122,7 +122,7 @@ impl Entry {
 
 impl Offsets {
     /// Takes one poll. `listing` says why `groups` may be incomplete.
-    pub fn observe(
+    pub(crate) fn observe(
         &mut self,
         now: MonoTime,
         groups: Vec<SourceGroup>,
@@ -145,7 +145,7 @@ impl Offsets {
     }
 
     /// Makes the next [`Offsets::changes`] include every offset. An earlier supervisor may have written late.
-    pub fn forget_written(&mut self) {
+    pub(crate) fn forget_written(&mut self) {
         for group in self.groups.values_mut() {
             group.refusal = None;
             group.topics.values_mut().flat_map(BTreeMap::values_mut).for_each(|entry| entry.written = None);
@@ -153,7 +153,7 @@ impl Offsets {
     }
 
     /// The topics whose local high watermarks [`Offsets::changes`] needs.
-    pub fn differing_topics<'a>(&self, local: &'a Local) -> BTreeSet<&'a str> {
+    pub(crate) fn differing_topics<'a>(&self, local: &'a Local) -> BTreeSet<&'a str> {
         let topics = self.groups.values().flat_map(|group| &group.topics);
         let differing = topics.filter_map(|(name, entries)| {
             let (name, topic) = local.topics.get_key_value(name)?;
@@ -163,7 +163,7 @@ impl Offsets {
     }
 
     /// The offsets to write, none above the local high watermark. A large group comes in several parts.
-    pub fn changes(&self, now: MonoTime, local: &Local, high_watermarks: &Ends) -> Vec<v1::SourceGroup> {
+    pub(crate) fn changes(&self, now: MonoTime, local: &Local, high_watermarks: &Ends) -> Vec<v1::SourceGroup> {
         let mut changes = Vec::new();
         for (id, group) in &self.groups {
             if group.refusal.as_ref().is_some_and(|(_, at)| now.since(*at) < RETRY_PAUSE) {
@@ -184,7 +184,7 @@ impl Offsets {
         changes
     }
 
-    pub fn answered(&mut self, now: MonoTime, local: &Local, change: v1::SourceGroup, outcome: Outcome) {
+    pub(crate) fn answered(&mut self, now: MonoTime, local: &Local, change: v1::SourceGroup, outcome: Outcome) {
         let Some(group) = self.groups.get_mut(&change.group_id) else { return };
         group.is_local = matches!(outcome, Outcome::Local | Outcome::LocalAndBehind(_));
         // A recent refusal is that of another part of the group.
@@ -207,7 +207,7 @@ impl Offsets {
     }
 
     /// For those topics of `ends` whose offsets are not final here, the reason. `ends` are the source's.
-    pub fn waits(&self, now: MonoTime, local: &Local, ends: &Ends) -> BTreeMap<String, String> {
+    pub(crate) fn waits(&self, now: MonoTime, local: &Local, ends: &Ends) -> BTreeMap<String, String> {
         let for_all = |reason: String| ends.keys().map(|name| (name.clone(), reason.clone())).collect();
         if let Some(Unread::Failed(cause)) = &self.listing {
             return for_all(format!("the source does not list all groups: {cause}"));
@@ -232,12 +232,12 @@ impl Offsets {
     }
 
     /// The groups that have offsets in the link's topics.
-    pub fn group_ids(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn group_ids(&self) -> impl Iterator<Item = &str> {
         self.linked_groups().map(|(id, _)| id.as_str())
     }
 
     /// False only if the source has shown that the group has no offsets in the link's topics, also in promoted ones.
-    pub fn may_be_linked(&self, id: &str) -> bool {
+    pub(crate) fn may_be_linked(&self, id: &str) -> bool {
         match self.groups.get(id) {
             Some(group) => group.unread.is_some() || group.has_promoted_topics || !group.topics.is_empty(),
             None => !self.has_polled || self.listing.is_some(),
@@ -245,30 +245,30 @@ impl Offsets {
     }
 
     /// Whether the source has shown that the group has no offsets at all.
-    pub fn is_unused(&self, id: &str) -> bool {
+    pub(crate) fn is_unused(&self, id: &str) -> bool {
         !self.may_be_linked(id) && self.groups.get(id).is_none_or(|group| group.outside_topics.is_empty())
     }
 
-    pub fn is_local(&self, id: &str) -> bool {
+    pub(crate) fn is_local(&self, id: &str) -> bool {
         self.groups.get(id).is_some_and(|group| group.is_local)
     }
 
-    pub fn type_of(&self, id: &str) -> &str {
+    pub(crate) fn type_of(&self, id: &str) -> &str {
         self.groups.get(id).map_or("", |group| &group.group_type)
     }
 
     /// The copied topics in which the group has offsets.
-    pub fn topics_of(&self, id: &str) -> impl Iterator<Item = &str> {
+    pub(crate) fn topics_of(&self, id: &str) -> impl Iterator<Item = &str> {
         self.groups.get(id).into_iter().flat_map(|group| group.topics.keys().map(String::as_str))
     }
 
     /// The copied topics that share groups read at the source.
-    pub fn queue_topics(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn queue_topics(&self) -> impl Iterator<Item = &str> {
         self.groups.values().filter(|group| group.is_share).flat_map(|group| group.topics.keys().map(String::as_str))
     }
 
     /// What share groups have finished between their start offsets and the source's `ends`. Without a lag, that may be everything.
-    pub fn repeats(&self, ends: &Ends) -> Vec<RepeatedJobs> {
+    pub(crate) fn repeats(&self, ends: &Ends) -> Vec<RepeatedJobs> {
         let mut repeats = Vec::new();
         for (id, group) in self.groups.iter().filter(|(_, group)| group.is_share && !group.is_local) {
             for (name, entries) in &group.topics {
@@ -290,7 +290,7 @@ impl Offsets {
     }
 
     /// The groups that are behind or local.
-    pub fn statuses(&self, local: &Local) -> impl Iterator<Item = LinkedGroupStatus> {
+    pub(crate) fn statuses(&self, local: &Local) -> impl Iterator<Item = LinkedGroupStatus> {
         self.linked_groups().filter_map(|(id, group)| {
             let mut status = LinkedGroupStatus { group: id.clone(), is_local: group.is_local, ..Default::default() };
             for (name, entries) in group.topics.iter().filter(|_| !group.is_local) {
@@ -307,7 +307,7 @@ impl Offsets {
         })
     }
 
-    pub fn findings(&self, local: &Local) -> Findings {
+    pub(crate) fn findings(&self, local: &Local) -> Findings {
         let mut findings = Findings::default();
         report_unread(&mut findings, "", self.listing.as_ref());
         for (id, group) in &self.groups {

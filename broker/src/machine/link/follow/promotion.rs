@@ -45,7 +45,7 @@ pub(crate) enum Step {
 }
 
 impl Promotion {
-    pub fn decide(&mut self, local: &Local, offsets: &Offsets, round: &Round<'_>) -> Step {
+    pub(crate) fn decide(&mut self, local: &Local, offsets: &Offsets, round: &Round<'_>) -> Step {
         let names: Vec<String> = local.names_in(Promoting).map(str::to_owned).collect();
         let mut group_waits = offsets.waits(round.began_at, local, round.source_ends);
         let mut last = take(&mut self.ends);
@@ -88,12 +88,12 @@ impl Promotion {
     }
 
     /// For a round that could not read the source.
-    pub fn interrupt(&mut self, local: &Local, reason: &str) {
+    pub(crate) fn interrupt(&mut self, local: &Local, reason: &str) {
         let wait = |name: &str| PromotionWait { topic: name.to_owned(), reason: reason.to_owned() };
         *self = Promotion { waits: local.names_in(Promoting).map(wait).collect(), ..Promotion::default() };
     }
 
-    pub fn waits(&self) -> &[PromotionWait] {
+    pub(crate) fn waits(&self) -> &[PromotionWait] {
         &self.waits
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct Topics {
 
 impl Topics {
     /// The topics whose configuration to read: the new ones, or with `refreshes` all that the link copies.
-    pub fn configs_to_read<'a>(
+    pub(crate) fn configs_to_read<'a>(
         &self,
         local: &Local,
         selection: &Selection,
@@ -41,7 +41,7 @@ impl Topics {
     }
 
     /// `values` is an error if the source refuses them. `defaults` are the topic defaults that this cluster sets.
-    pub fn config_read(
+    pub(crate) fn config_read(
         &mut self,
         name: String,
         source: &SourceTopic,
@@ -60,7 +60,7 @@ impl Topics {
     }
 
     /// The topics to create, change or mark as failed.
-    pub fn changes(
+    pub(crate) fn changes(
         &mut self,
         now: MonoTime,
         local: &Local,
@@ -157,13 +157,13 @@ impl Topics {
         Some(change)
     }
 
-    pub fn answered(&mut self, name: &str, refusal: Option<String>) {
+    pub(crate) fn answered(&mut self, name: &str, refusal: Option<String>) {
         if let Some(attempt) = self.attempts.get_mut(name).filter(|_| !self.stopped.contains(name)) {
             attempt.refusal = refusal;
         }
     }
 
-    pub fn findings(&self) -> Findings {
+    pub(crate) fn findings(&self) -> Findings {
         let mut findings = self.findings.clone();
         for (name, attempt) in &self.attempts {
             if let Some(refusal) = &attempt.refusal {

@@ -49,12 +49,12 @@ struct Bandwidth {
 }
 
 impl Balance {
-    pub fn new() -> Balance {
+    pub(super) fn new() -> Balance {
         Balance { level: FIRST_LEVEL, bandwidth: None, low_rate: None }
     }
 
     /// The split while flushes queue.
-    pub fn split(&self, now: MonoTime) -> Split {
+    pub(super) fn split(&self, now: MonoTime) -> Split {
         let is_known = self.bandwidth.as_ref().is_some_and(|known| now.since(known.measured_at) < BANDWIDTH_AGE_MAX);
         if !is_known || self.level == LEVEL_MAX {
             return Split::JOURNAL_ONLY;
@@ -65,7 +65,7 @@ impl Balance {
         Split { sync_count_max: SYNC_COUNT_MAX >> (self.level - level).div_ceil(4), commit_bytes }
     }
 
-    pub fn measured(&mut self, now: MonoTime, found: Measurement) {
+    pub(super) fn measured(&mut self, now: MonoTime, found: Measurement) {
         let rate = found.written_rate;
         if found.split == Split::JOURNAL_ONLY {
             match &mut self.bandwidth {
@@ -105,7 +105,7 @@ impl Balance {
 }
 
 impl Split {
-    pub const JOURNAL_ONLY: Split = Split { sync_count_max: 0, commit_bytes: usize::MAX };
+    pub(super) const JOURNAL_ONLY: Split = Split { sync_count_max: 0, commit_bytes: usize::MAX };
 }
 
 const COMMIT_BYTES_MIN: usize = 32 << 10;

@@ -62,7 +62,7 @@ impl Delays {
     ///
     /// Releases are dated by the latest possible time and aged by the earliest, and no age is negative. A wrong clock thus
     /// at most starts a delay again.
-    pub fn load(ranges: &[ShareRange], end_offset: Offset, now: Moment) -> Delays {
+    pub(super) fn load(ranges: &[ShareRange], end_offset: Offset, now: Moment) -> Delays {
         let wall = if mutant!("share-delay-ages-by-earliest") { now.wall.latest } else { now.wall.earliest };
         let age_ms_min = if mutant!("share-delay-bounded") { i64::MIN } else { 0 };
         Delays::of(ranges.iter().filter_map(|range| {
@@ -77,7 +77,7 @@ impl Delays {
         }))
     }
 
-    pub fn stored(&self, now: Moment) -> impl Iterator<Item = ShareRange> {
+    pub(super) fn stored(&self, now: Moment) -> impl Iterator<Item = ShareRange> {
         let wall = if mutant!("share-delay-dates-by-latest") { now.wall.earliest } else { now.wall.latest };
         let mono_start_ms = wall.0.saturating_sub(whole_ms(now.mono));
         self.blocks.iter().map(move |block| {
@@ -93,24 +93,24 @@ impl Delays {
         })
     }
 
-    pub fn record_count(&self) -> u64 {
+    pub(super) fn record_count(&self) -> u64 {
         self.record_count
     }
 
-    pub fn range_count(&self) -> usize {
+    pub(super) fn range_count(&self) -> usize {
         self.blocks.len()
     }
 
-    pub fn first_offset(&self) -> Option<Offset> {
+    pub(super) fn first_offset(&self) -> Option<Offset> {
         self.blocks.first().map(|block| block.first_offset)
     }
 
     /// In no order.
-    pub fn offsets(&self) -> impl Iterator<Item = Offset> {
+    pub(super) fn offsets(&self) -> impl Iterator<Item = Offset> {
         self.blocks.iter().flat_map(|block| block.offsets())
     }
 
-    pub fn add(&mut self, now: MonoTime, offsets: &Range<Offset>, attempt_count: u32) {
+    pub(super) fn add(&mut self, now: MonoTime, offsets: &Range<Offset>, attempt_count: u32) {
         let released_ms = now.0.div_ceil(NS_PER_MS) as i64;
         for offset in (offsets.start.0..offsets.end.0).map(Offset) {
             let position = self.blocks.partition_point(|block| block.first_offset < offset);
@@ -129,7 +129,7 @@ impl Delays {
     }
 
     /// Removes the records whose delay has ended. Returns each with its attempt count.
-    pub fn take_due(&mut self, now: MonoTime, backoff: Backoff) -> Vec<(Offset, u32)> {
+    pub(super) fn take_due(&mut self, now: MonoTime, backoff: Backoff) -> Vec<(Offset, u32)> {
         let is_due = |block: &mut Block| {
             !backoff.is_on() || whole_ms(now).saturating_sub(block.released_ms) >= backoff.delay_ms(block.attempt_count)
         };
@@ -141,7 +141,7 @@ impl Delays {
     }
 
     /// Returns the number of removed records.
-    pub fn remove_below(&mut self, offset: Offset) -> u64 {
+    pub(super) fn remove_below(&mut self, offset: Offset) -> u64 {
         let before = self.record_count;
         if self.first_offset().is_some_and(|first| first < offset) {
             let cut =

@@ -11,7 +11,7 @@ use thalweg_model::Offset;
 pub(crate) struct KeyHash(u64);
 
 impl KeyHash {
-    pub fn of(key: &[u8]) -> KeyHash {
+    pub(crate) fn of(key: &[u8]) -> KeyHash {
         let mut hasher = DefaultHasher::new();
         hasher.write(key);
         KeyHash(hasher.finish())
@@ -36,14 +36,14 @@ pub(super) struct KeyIndex {
 }
 
 impl KeyIndex {
-    pub fn new(unread: impl Iterator<Item = Offset>) -> KeyIndex {
+    pub(super) fn new(unread: impl Iterator<Item = Offset>) -> KeyIndex {
         let mut index = KeyIndex::default();
         index.unread.extend(unread);
         index
     }
 
     /// `offset` must lie above all that were added before.
-    pub fn add(&mut self, offset: Offset, key: Option<KeyHash>, is_undelivered: bool) {
+    pub(super) fn add(&mut self, offset: Offset, key: Option<KeyHash>, is_undelivered: bool) {
         self.keys.insert(offset, key);
         let is_head = key.is_none_or(|key| {
             let chain = self.chains.entry(key).or_default();
@@ -56,7 +56,7 @@ impl KeyIndex {
     }
 
     /// Removes a finished record. Returns the head of its chain, if records are left in it.
-    pub fn remove(&mut self, offset: Offset) -> Option<Offset> {
+    pub(super) fn remove(&mut self, offset: Offset) -> Option<Offset> {
         for set in [&mut self.unread, &mut self.undelivered_heads, &mut self.unknown] {
             set.remove(&offset);
         }
@@ -74,23 +74,23 @@ impl KeyIndex {
     }
 
     /// The unfinished records among `offsets`.
-    pub fn offsets_in(&self, offsets: &Range<Offset>) -> impl Iterator<Item = Offset> + use<'_> {
+    pub(super) fn offsets_in(&self, offsets: &Range<Offset>) -> impl Iterator<Item = Offset> + use<'_> {
         self.keys.range(offsets.clone()).map(|(offset, _)| offset).chain(self.unread.range(offsets.clone())).copied()
     }
 
     /// The length of the chain whose head is at `offset`. `None` if the record is not a head.
-    pub fn chain_length(&self, offset: Offset) -> Option<usize> {
+    pub(super) fn chain_length(&self, offset: Offset) -> Option<usize> {
         let Some(key) = self.keys.get(&offset)? else { return Some(1) };
         self.chains.get(key).filter(|chain| chain.front() == Some(&offset)).map(VecDeque::len)
     }
 
     /// The records whose keys have been read.
-    pub fn record_count(&self) -> usize {
+    pub(super) fn record_count(&self) -> usize {
         self.keys.len()
     }
 
     /// The head of each chain with a key, and the number of records behind it.
-    pub fn heads(&self) -> impl Iterator<Item = (Offset, usize)> {
+    pub(super) fn heads(&self) -> impl Iterator<Item = (Offset, usize)> {
         self.chains.values().map(|chain| (chain[0], chain.len() - 1))
     }
 }

@@ -45,11 +45,11 @@ pub(super) struct Work<'a> {
 }
 
 impl Workers {
-    pub fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.0.len()
     }
 
-    pub fn fetches(&mut self, now: MonoTime, member: &Arc<str>) {
+    pub(super) fn fetches(&mut self, now: MonoTime, member: &Arc<str>) {
         let new = Worker {
             fetched_at: now,
             served_at: None,
@@ -62,7 +62,7 @@ impl Workers {
         (worker.fetched_at, worker.has_found_nothing) = (now, false);
     }
 
-    pub fn was_served(&mut self, now: MonoTime, member: &str) {
+    pub(super) fn was_served(&mut self, now: MonoTime, member: &str) {
         if let Some(worker) = self.0.get_mut(member) {
             worker.served_at = Some(now);
         }
@@ -72,7 +72,7 @@ impl Workers {
     /// accepted record raises the allowance.
     ///
     /// The time counts from the response, so it includes the wait behind an earlier poll in a client that fetches ahead.
-    pub fn ended(&mut self, now: MonoTime, member: &str, poll: Poll, is_accepted: bool, lock_duration_ms: u64) {
+    pub(super) fn ended(&mut self, now: MonoTime, member: &str, poll: Poll, is_accepted: bool, lock_duration_ms: u64) {
         let Some(worker) = self.0.get_mut(member) else { return };
         let lock_part = Duration::from_millis(lock_duration_ms) / POLLS_PER_LOCK;
         let record_time = now.since(poll.served_at) / u32::try_from(poll.record_count).unwrap_or(u32::MAX).max(1);
@@ -84,54 +84,54 @@ impl Workers {
         worker.allowance = worker.allowance.max(proven_count).min(worker.fitting_count);
     }
 
-    pub fn outlasted_lock(&mut self, member: &str) {
+    pub(super) fn outlasted_lock(&mut self, member: &str) {
         if let Some(worker) = self.0.get_mut(member) {
             (worker.allowance, worker.fitting_count, worker.is_slow) = (1, 1, true);
         }
     }
 
     /// A member that renews its locks can hold a long job and take others meanwhile.
-    pub fn renews(&mut self, member: &str) {
+    pub(super) fn renews(&mut self, member: &str) {
         if let Some(worker) = self.0.get_mut(member) {
             worker.is_slow = false;
         }
     }
 
-    pub fn fitting_count(&self, member: &str) -> usize {
+    pub(super) fn fitting_count(&self, member: &str) -> usize {
         self.0.get(member).map_or(1, |worker| worker.fitting_count)
     }
 
-    pub fn is_slow(&self, member: &str) -> bool {
+    pub(super) fn is_slow(&self, member: &str) -> bool {
         self.0.get(member).is_some_and(|worker| worker.is_slow)
     }
 
-    pub fn found_nothing(&mut self, member: &str) {
+    pub(super) fn found_nothing(&mut self, member: &str) {
         if let Some(worker) = self.0.get_mut(member) {
             worker.has_found_nothing = true;
         }
     }
 
-    pub fn served_at(&self, member: &str) -> Option<MonoTime> {
+    pub(super) fn served_at(&self, member: &str) -> Option<MonoTime> {
         self.0.get(member)?.served_at
     }
 
     /// Whether a worker holds no records and finds none.
-    pub fn has_starved_one(&self, work: &Work<'_>) -> bool {
+    pub(super) fn has_starved_one(&self, work: &Work<'_>) -> bool {
         self.0.iter().any(|(id, worker)| worker.has_found_nothing && !work.holders.contains(&**id))
     }
 
-    pub fn remove(&mut self, member: &str) {
+    pub(super) fn remove(&mut self, member: &str) {
         self.0.remove(member);
     }
 
     /// A member can stop fetching from the partition without ending its session.
-    pub fn forget_silent(&mut self, now: MonoTime, silence_ms: u64) {
+    pub(super) fn forget_silent(&mut self, now: MonoTime, silence_ms: u64) {
         self.0.retain(|_, worker| now < worker.fetched_at.plus_ms(silence_ms));
     }
 
     /// How many of the ready records `member` may take. At least one, unless it still holds records, and is slow or others
     /// are idle.
-    pub fn share(&self, now: MonoTime, member: &str, work: &Work<'_>) -> usize {
+    pub(super) fn share(&self, now: MonoTime, member: &str, work: &Work<'_>) -> usize {
         let is_idle = |(id, worker): &(&Arc<str>, &Worker)| {
             ***id != *member && !work.holders.contains(&***id) && now < worker.fetched_at.plus_ms(IDLE_MS)
         };

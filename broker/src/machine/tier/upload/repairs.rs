@@ -26,25 +26,25 @@ pub(super) struct RepairSchedule {
 }
 
 impl RepairSchedule {
-    pub fn want(&mut self) {
+    pub(super) fn want(&mut self) {
         self.is_wanted = true;
     }
 
-    pub fn want_at_once(&mut self) {
+    pub(super) fn want_at_once(&mut self) {
         *self = RepairSchedule { is_wanted: true, ..RepairSchedule::default() };
     }
 
-    pub fn take_due(&mut self, now: MonoTime) -> bool {
+    pub(super) fn take_due(&mut self, now: MonoTime) -> bool {
         now >= self.not_before && std::mem::take(&mut self.is_wanted)
     }
 
     /// The pause also grows after a false alarm, such as each read of a corrupt chunk raises.
-    pub fn done(&mut self, repaired: Repaired, now: MonoTime) {
+    pub(super) fn done(&mut self, repaired: Repaired, now: MonoTime) {
         self.is_wanted |= repaired.has_losses;
         self.wait(now, times(PAUSE_PER_PAGE, repaired.object_count / PAGE_ENTRIES + 1));
     }
 
-    pub fn failed(&mut self, now: MonoTime, jitter: f64) {
+    pub(super) fn failed(&mut self, now: MonoTime, jitter: f64) {
         self.is_wanted = true;
         self.wait(now, super::BACKOFF.wait(u32::MAX, 0.0));
         self.not_before = now.plus(jittered(self.pause, jitter));

@@ -19,24 +19,29 @@ pub(super) struct SweepSchedule {
 }
 
 impl SweepSchedule {
-    pub fn want(&mut self) {
+    pub(super) fn want(&mut self) {
         self.is_wanted = true;
     }
 
-    pub fn due(&mut self, now: MonoTime, newest: Option<ObjectEntry>, delay: Duration) -> Option<Option<ObjectEntry>> {
+    pub(super) fn due(
+        &mut self,
+        now: MonoTime,
+        newest: Option<ObjectEntry>,
+        delay: Duration,
+    ) -> Option<Option<ObjectEntry>> {
         if self.planned.is_none() && (self.is_wanted || now >= self.periodic_at) {
             (self.planned, self.is_wanted) = (Some((now, newest)), false);
         }
         self.planned.filter(|(since, _)| now.since(*since) >= delay && now >= self.retry_at).map(|(_, entry)| entry)
     }
 
-    pub fn done(&mut self, now: MonoTime, delay: Duration) {
+    pub(super) fn done(&mut self, now: MonoTime, delay: Duration) {
         self.period = (self.period * 2).max(delay).clamp(PERIOD_MIN, super::repairs::check_interval(delay));
         (self.planned, self.periodic_at, self.failure_count) = (None, now.plus(self.period), 0);
     }
 
     /// Returns the object whose footer is given up.
-    pub fn failed(&mut self, now: MonoTime, jitter: f64, needs_new_footer: bool) -> Option<ObjectEntry> {
+    pub(super) fn failed(&mut self, now: MonoTime, jitter: f64, needs_new_footer: bool) -> Option<ObjectEntry> {
         self.retry_at = now.plus(BACKOFF.wait(self.failure_count, jitter));
         self.failure_count = self.failure_count.saturating_add(1);
         self.is_wanted |= needs_new_footer;

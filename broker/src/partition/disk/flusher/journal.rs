@@ -95,7 +95,7 @@ pub(crate) fn grouped<T>(work: impl FnOnce() -> T) -> T {
 }
 
 impl JournalQueue {
-    pub fn new() -> JournalQueue {
+    pub(super) fn new() -> JournalQueue {
         JournalQueue {
             mailbox: Mailbox::new(1),
             flush_count: AtomicUsize::new(0),
@@ -104,12 +104,12 @@ impl JournalQueue {
         }
     }
 
-    pub fn stop(&self) {
+    pub(super) fn stop(&self) {
         self.mailbox.send(None);
     }
 
     /// When the commit in flight began.
-    pub fn running_since(&self) -> Option<Instant> {
+    pub(super) fn running_since(&self) -> Option<Instant> {
         *self.running_since.lock()
     }
 

@@ -44,13 +44,13 @@ pub(super) struct Origin {
 }
 
 impl TierCache {
-    pub fn new(clock: Clock) -> Arc<TierCache> {
+    pub(crate) fn new(clock: Clock) -> Arc<TierCache> {
         let (footer_requests, searches) = (Semaphore::new(FOOTER_REQUESTS_MAX), Prefetcher::new(SEARCH_THREADS_MAX));
         Arc::new(TierCache { clock, footer_requests, searches, state: Mutex::default() })
     }
 
     /// Drops a partition's footers and failures, because its manifest now names other objects.
-    pub fn forget(&self, folder: PartitionFolder) {
+    pub(crate) fn forget(&self, folder: PartitionFolder) {
         let mut state = self.state();
         state.footers.forget_all(folder);
         state.failures.forget_all(folder);

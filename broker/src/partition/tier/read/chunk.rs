@@ -52,7 +52,7 @@ impl Boundary {
 
 impl Chunk {
     /// Those of the whole object.
-    pub fn late_ranges(&self) -> Vec<LateRange> {
+    pub(crate) fn late_ranges(&self) -> Vec<LateRange> {
         thalweg_bucket::footer::late_ranges(&self.object.content)
     }
 
@@ -92,7 +92,7 @@ impl Chunk {
     }
 
     /// As [`thalweg_storage::ReadView::read`]. Empty at the chunk's end.
-    pub fn read(
+    pub(crate) fn read(
         &self,
         from: Offset,
         bound: Offset,

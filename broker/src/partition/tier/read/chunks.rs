@@ -57,11 +57,11 @@ impl Default for Chunks {
 }
 
 impl Chunks {
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.queued.is_empty() && self.loading_count == 0 && self.cached.is_empty() && self.runs.is_empty()
     }
 
-    pub fn expire(&mut self, cache: &Arc<TierCache>, now: MonoTime) {
+    pub(super) fn expire(&mut self, cache: &Arc<TierCache>, now: MonoTime) {
         self.runs.retain(|_, (at, _)| now.since(*at) < RUN_KEPT);
         let steps = self.admission.expire(now);
         self.apply(cache, steps);
@@ -191,7 +191,7 @@ impl TierReader<'_> {
     }
 
     /// Drops a chunk whose file cannot be read. The replica is not at fault, and the client's retry downloads the chunk again.
-    pub fn discard(self, chunk: &Chunk, error: &ReadError) -> ErrorCode {
+    pub(crate) fn discard(self, chunk: &Chunk, error: &ReadError) -> ErrorCode {
         warn!(tp = %self.partition.tp(), %error, "a cached chunk of the bucket cannot be read");
         let (item, mut state) = (self.item(&chunk.object, chunk.index), self.manager.tier_cache.state());
         if state.chunks.cached.remove(&item).is_some() {

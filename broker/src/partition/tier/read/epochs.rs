@@ -6,7 +6,7 @@ use super::{Miss, TierReader, history};
 
 impl TierReader<'_> {
     /// As [`thalweg_storage::ReadView::epoch_end_offset`], for the whole log.
-    pub fn epoch_end(self, asked: LeaderEpoch) -> Result<Option<(LeaderEpoch, Offset)>, Miss> {
+    pub(crate) fn epoch_end(self, asked: LeaderEpoch) -> Result<Option<(LeaderEpoch, Offset)>, Miss> {
         let view = self.partition.view();
         let local = view.epoch_end_offset(asked);
         let (Some((_, end)), Some(head)) = (local, history(self.partition)) else { return Ok(local) };

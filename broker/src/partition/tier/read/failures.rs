@@ -44,13 +44,13 @@ struct Failure {
 }
 
 impl Item {
-    pub fn new(folder: PartitionFolder, entry: &ObjectEntry, chunk: Option<usize>) -> Item {
+    pub(super) fn new(folder: PartitionFolder, entry: &ObjectEntry, chunk: Option<usize>) -> Item {
         let id = entry.id.unwrap_or_default();
         Item { folder, end_offset: entry.end_offset, rank: rank(id), chunk, is_placeholder: copies::is_placeholder(id) }
     }
 
     /// A manifest is rebuilt if its object is lost, so it does not share that object's failure.
-    pub fn manifest(folder: PartitionFolder, entry: &ObjectEntry) -> Item {
+    pub(super) fn manifest(folder: PartitionFolder, entry: &ObjectEntry) -> Item {
         Item::new(folder, entry, Some(usize::MAX))
     }
 
@@ -72,24 +72,24 @@ impl Failure {
 }
 
 impl Failures {
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub fn is_damaged(&self, item: Item) -> bool {
+    pub(super) fn is_damaged(&self, item: Item) -> bool {
         self.0.get(&item).is_some_and(Failure::is_damage)
     }
 
-    pub fn is_recent(&self, now: MonoTime, item: Item) -> bool {
+    pub(super) fn is_recent(&self, now: MonoTime, item: Item) -> bool {
         self.0.get(&item).is_some_and(|failure| now.since(failure.at) < RECENT)
     }
 
-    pub fn may_download(&self, now: MonoTime, item: Item) -> bool {
+    pub(super) fn may_download(&self, now: MonoTime, item: Item) -> bool {
         let delay = |failure: &Failure| if failure.is_damage() { DAMAGE_RETRY_DELAY } else { RETRY_DELAY };
         self.0.get(&item).is_none_or(|failure| now.since(failure.at) >= delay(failure))
     }
 
-    pub fn failed(&mut self, now: MonoTime, origin: &Origin, item: Item, error: BucketError) {
+    pub(super) fn failed(&mut self, now: MonoTime, origin: &Origin, item: Item, error: BucketError) {
         let failure = Failure { error, at: now, partition: origin.partition.clone() };
         if let Some(partition) = origin.partition.upgrade() {
             let lasted_seconds = if failure.is_damage() { None } else { OUTAGE.failed() };
@@ -106,7 +106,7 @@ impl Failures {
     }
 
     /// Also shows that the bucket is available again.
-    pub fn succeeded(&mut self, item: Item) {
+    pub(super) fn succeeded(&mut self, item: Item) {
         if let Some(lasted_seconds) = OUTAGE.ended() {
             info!(lasted_seconds, "records can be read from the bucket again");
         }
@@ -116,16 +116,16 @@ impl Failures {
     }
 
     /// The object that replaces a lost one has the same end (S14).
-    pub fn forget_replaced(&mut self, by: Item) {
+    pub(super) fn forget_replaced(&mut self, by: Item) {
         self.clear(Item::all_of(by.folder), |other, _| other.end_offset == by.end_offset && other.rank < by.rank);
     }
 
-    pub fn forget_all(&mut self, folder: PartitionFolder) {
+    pub(super) fn forget_all(&mut self, folder: PartitionFolder) {
         self.clear(Item::all_of(folder), |_, _| true);
     }
 
     /// Damage is kept for as long as the log includes the object. The leader's check reports lost offsets without one.
-    pub fn expire(&mut self, now: MonoTime) {
+    pub(super) fn expire(&mut self, now: MonoTime) {
         self.clear(.., |item, failure| {
             let head = failure.partition.upgrade().and_then(|partition| history(&partition));
             head.is_none_or(|head| head.log_start_offset >= item.end_offset)

@@ -61,7 +61,7 @@ fn key(folder: PartitionFolder, role: Role, entry: &ObjectEntry) -> Key {
 
 impl Footer {
     /// `continued`: from a scan of the object.
-    pub fn new(
+    pub(super) fn new(
         role: Role,
         entry: ObjectEntry,
         all: ObjectFooter,
@@ -77,19 +77,19 @@ impl Footer {
         Footer { entry, extents: vec![OnceLock::new(); content.chunks.len()], content, transactions }
     }
 
-    pub fn is_scanned(&self) -> bool {
+    pub(super) fn is_scanned(&self) -> bool {
         self.transactions.continued.is_some()
     }
 
     /// These ranges cover the object, including its gaps.
-    pub fn offsets_of(&self, index: usize) -> Range<Offset> {
+    pub(super) fn offsets_of(&self, index: usize) -> Range<Offset> {
         let base = |index: usize| self.content.chunks.get(index).map(|chunk| chunk.base_offset);
         let start = base(index).filter(|_| index > 0).unwrap_or(self.entry.base_offset);
         Offset(start)..Offset(base(index + 1).unwrap_or(self.entry.end_offset))
     }
 
     /// The first chunk that may have a batch at or above `offset`.
-    pub fn chunk_at(&self, offset: Offset) -> Option<usize> {
+    pub(super) fn chunk_at(&self, offset: Offset) -> Option<usize> {
         let chunks = &self.content.chunks;
         let first = chunks.partition_point(|chunk| chunk.base_offset <= offset.0).saturating_sub(1);
         (first..chunks.len()).find(|index| self.extents[*index].get().is_none_or(|extent| offset < extent.end))
@@ -112,11 +112,11 @@ impl Slot {
 }
 
 impl Footers {
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 
-    pub fn expire(&mut self, now: MonoTime) {
+    pub(super) fn expire(&mut self, now: MonoTime) {
         self.slots.retain(|_, slot| slot.footer.is_none() || now.since(slot.used_at) < IDLE_KEPT);
         self.slots.retain(|_, slot| slot.rebuilt_at.is_none_or(|at| now.since(at) < REBUILT_KEPT));
         self.bytes = self.slots.values().map(Slot::memory_bytes).sum();
@@ -139,11 +139,11 @@ impl Footers {
         slots.map(|(_, slot)| slot.entry).find(is_needed)
     }
 
-    pub fn forget(&mut self, folder: PartitionFolder, role: Role, entry: &ObjectEntry) {
+    pub(super) fn forget(&mut self, folder: PartitionFolder, role: Role, entry: &ObjectEntry) {
         self.bytes -= self.slots.remove(&key(folder, role, entry)).map_or(0, |slot| slot.memory_bytes());
     }
 
-    pub fn forget_all(&mut self, folder: PartitionFolder) {
+    pub(super) fn forget_all(&mut self, folder: PartitionFolder) {
         self.slots.retain(|key, slot| key.0 != folder || slot.footer.is_none());
         self.bytes = self.slots.values().map(Slot::memory_bytes).sum();
     }

@@ -76,11 +76,11 @@ pub(crate) fn is_evicted(partition: &Partition, offset: Offset) -> bool {
 }
 
 impl<'a> TierReader<'a> {
-    pub fn new(manager: &'a ReplicaManager, partition: &'a Arc<Partition>, client: ClientId) -> TierReader<'a> {
+    pub(crate) fn new(manager: &'a ReplicaManager, partition: &'a Arc<Partition>, client: ClientId) -> TierReader<'a> {
         TierReader { manager, partition, client }
     }
 
-    pub fn place(self, mut offset: Offset) -> Result<Place, Miss> {
+    pub(crate) fn place(self, mut offset: Offset) -> Result<Place, Miss> {
         let Some(head) = history(self.partition) else { return Ok(Place::Local(offset)) };
         if offset < self.partition.log_start_offset() {
             return Ok(Place::Deleted);
@@ -109,7 +109,7 @@ impl<'a> TierReader<'a> {
     }
 
     /// Notes that the client was given the chunk up to `next`. Reads ahead if that was its last part, and the client is fast.
-    pub fn served(self, chunk: &Chunk, next: Offset) {
+    pub(crate) fn served(self, chunk: &Chunk, next: Offset) {
         if next < chunk.extent.end.min(self.local_start()) {
             return;
         }
@@ -144,7 +144,11 @@ impl<'a> TierReader<'a> {
     ///
     /// # Errors
     /// 56, which clients retry: an object is damaged, or `deadline` has passed.
-    pub async fn wait<T>(self, deadline: Instant, attempt: impl Fn() -> Result<T, Miss>) -> Result<T, ErrorCode> {
+    pub(crate) async fn wait<T>(
+        self,
+        deadline: Instant,
+        attempt: impl Fn() -> Result<T, Miss>,
+    ) -> Result<T, ErrorCode> {
         let mut parked: Option<DelayedFetch> = None;
         loop {
             match attempt() {

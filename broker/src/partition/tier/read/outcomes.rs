@@ -23,7 +23,7 @@ pub(crate) struct Outcomes {
 impl Outcomes {
     /// Where a response from `from` must end. A client drops a producer's records until it sees an abort marker, so after the commit
     /// marker of a hidden transaction it would drop the next transaction too.
-    pub fn response_end(&self, from: Offset) -> Offset {
+    pub(crate) fn response_end(&self, from: Offset) -> Offset {
         let ends = self.verdict.hidden.iter().map(|span| span.last_offset.plus(1));
         ends.filter(|end| *end > from).min().unwrap_or(Offset::MAX)
     }
@@ -32,7 +32,7 @@ impl Outcomes {
     ///
     /// # Errors
     /// [`ReadError::OutOfRange`]: a marker was evicted meanwhile, and the read must be repeated.
-    pub fn aborted(&self, view: &ReadView, from: Offset, to: Offset) -> Result<Vec<AbortedTxn>, ReadError> {
+    pub(crate) fn aborted(&self, view: &ReadView, from: Offset, to: Offset) -> Result<Vec<AbortedTxn>, ReadError> {
         let Verdict { hidden, undecided, local_offset: offset } = &self.verdict;
         let mut local = Vec::new();
         if !undecided.is_empty() {
@@ -77,7 +77,7 @@ fn aborted_at(view: &ReadView, offset: Offset) -> Result<Vec<ProducerId>, ReadEr
 }
 
 impl TierReader<'_> {
-    pub fn outcomes(self, chunk: &Chunk) -> Result<Outcomes, Miss> {
+    pub(crate) fn outcomes(self, chunk: &Chunk) -> Result<Outcomes, Miss> {
         let (entry, object) = (&chunk.object.entry, Arc::clone(&chunk.object.transactions));
         // The uploader had all markers, and its log loses none while it leads. An object that a rewind has shortened is an exception.
         let is_own = self.partition.leader_epoch().is_some_and(|epoch| epoch.0.unsigned_abs() == uploader(entry));

@@ -88,7 +88,7 @@ impl TierReader<'_> {
     ///
     /// # Errors
     /// 56 if the log or an object cannot be read, or the bucket has not answered by `deadline`.
-    pub async fn search(
+    pub(crate) async fn search(
         self,
         goal: Goal,
         bound: Offset,

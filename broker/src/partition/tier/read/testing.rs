@@ -33,7 +33,7 @@ use crate::partition::disk::log_dirs::{Identity, LogDirs};
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::{NewPartition, Partition};
 
-pub struct Broker {
+pub(crate) struct Broker {
     pub manager: ReplicaManager,
     pub clock: ManualClock,
     pub disk: SimDisk,
@@ -41,7 +41,7 @@ pub struct Broker {
 }
 
 /// A partition of topic `t` that this broker leads.
-pub struct Log {
+pub(crate) struct Log {
     pub partition: Arc<Partition>,
     pub log: PartitionLog,
     /// That of the newest object.
@@ -49,14 +49,14 @@ pub struct Log {
     pub keys: Vec<String>,
 }
 
-pub const TOPIC_ID: TopicId = TopicId([1; 16]);
+pub(crate) const TOPIC_ID: TopicId = TopicId([1; 16]);
 
-pub fn deadline() -> Instant {
+pub(crate) fn deadline() -> Instant {
     Instant::now() + Duration::from_secs(60)
 }
 
 impl Broker {
-    pub fn new(properties: &[(&str, &str)]) -> Broker {
+    pub(crate) fn new(properties: &[(&str, &str)]) -> Broker {
         let (bucket_dir, disk, log_dirs) = (tempfile::tempdir().unwrap(), SimDisk::new(), vec![PathBuf::from("/data")]);
         let properties = Properties::parse(properties.iter().copied().chain([("num.io.threads", "1")])).unwrap();
         let identity = Identity { cluster_id: "c".into(), node_id: NodeId(0) };
@@ -82,7 +82,7 @@ impl Broker {
         Broker { manager, clock, disk, bucket_dir }
     }
 
-    pub fn log(&self, index: i32, batches: &[Bytes]) -> Log {
+    pub(crate) fn log(&self, index: i32, batches: &[Bytes]) -> Log {
         let (topic, index) = (TopicName::new("t").unwrap(), PartitionIndex(index));
         let dir = &self.manager.dirs().unwrap().all()[0];
         let tp = TopicPartition::new(topic.clone(), index);
@@ -112,12 +112,12 @@ impl Broker {
     }
 
     /// Waits until a read at `offset` is not pending.
-    pub async fn load(&self, partition: &Arc<Partition>, offset: Offset) -> Result<(), ErrorCode> {
+    pub(crate) async fn load(&self, partition: &Arc<Partition>, offset: Offset) -> Result<(), ErrorCode> {
         let tier_reader = self.tier_reader(partition);
         tier_reader.wait(deadline(), || tier_reader.place(offset).map(drop)).await
     }
 
-    pub fn downloaded_bytes(&self) -> u64 {
+    pub(crate) fn downloaded_bytes(&self) -> u64 {
         self.manager.tier_cache.state().chunks.downloaded_bytes
     }
 }
@@ -130,7 +130,7 @@ impl Drop for Broker {
 
 impl Log {
     /// Writes objects and chunks of so many batches each, and publishes the head. Every second object completes a page.
-    pub async fn upload(&mut self, broker: &Broker, batches: &[Bytes], per_object: usize, per_chunk: usize) {
+    pub(crate) async fn upload(&mut self, broker: &Broker, batches: &[Bytes], per_object: usize, per_chunk: usize) {
         for batches in batches.chunks(per_object) {
             let footer = &mut self.footer;
             let head = footer.head.as_mut().unwrap();
@@ -192,27 +192,27 @@ impl Log {
         self.publish(self.footer.head.clone().unwrap());
     }
 
-    pub fn publish(&self, head: v1::BucketHead) {
+    pub(crate) fn publish(&self, head: v1::BucketHead) {
         let enabled = BTreeMap::from([("remote.storage.enable".to_owned(), "true".to_owned())]);
         self.partition.tier.publish(TierConfig::from_overrides(&enabled).unwrap(), Some(Arc::new(head)));
     }
 
-    pub fn evict(&mut self, local_start: i64) {
+    pub(crate) fn evict(&mut self, local_start: i64) {
         self.log.advance_log_start(Offset(local_start)).unwrap();
     }
 
-    pub fn trim(&mut self, log_start: i64) {
+    pub(crate) fn trim(&mut self, log_start: i64) {
         self.footer.head.as_mut().unwrap().log_start_offset = log_start;
         self.publish(self.footer.head.clone().unwrap());
     }
 }
 
-pub fn header(batch: &[u8]) -> BatchHeader {
+pub(crate) fn header(batch: &[u8]) -> BatchHeader {
     BatchHeader::read(batch).unwrap()
 }
 
 /// One record in each batch.
-pub fn plain_batches(offsets: impl IntoIterator<Item = i64>, value_bytes: usize) -> Vec<Bytes> {
+pub(crate) fn plain_batches(offsets: impl IntoIterator<Item = i64>, value_bytes: usize) -> Vec<Bytes> {
     let batch = |offset| {
         let mut builder = RecordBatchBuilder::new(Compression::None).at(Offset(offset), LeaderEpoch(0));
         builder.append(Timestamp(offset), None, Some(&vec![7; value_bytes]), &[]);
@@ -223,7 +223,7 @@ pub fn plain_batches(offsets: impl IntoIterator<Item = i64>, value_bytes: usize)
 
 /// 80 batches with 152 offsets, in the epochs 1, 3, 5 and 7, with unordered timestamps. Of each ten batches, two are a
 /// transaction and the last is its marker, which has the largest timestamp. Every second transaction is aborted.
-pub fn mixed_batches() -> Vec<Bytes> {
+pub(crate) fn mixed_batches() -> Vec<Bytes> {
     let mut next = Offset::ZERO;
     let batch = |number: i64| {
         let (producer, epoch) = (ProducerId(number / 10), ProducerEpoch(0));

@@ -12,7 +12,12 @@ impl TierReader<'_> {
     /// `deadline`, it is the time of the last upload.
     ///
     /// `Err`: the bucket has no such record, and the local log is to be searched from this offset.
-    pub async fn first_unread(self, offset: Offset, bound: Offset, deadline: Instant) -> Result<FirstUnread, Offset> {
+    pub(crate) async fn first_unread(
+        self,
+        offset: Offset,
+        bound: Offset,
+        deadline: Instant,
+    ) -> Result<FirstUnread, Offset> {
         let Some(head) = history(self.partition) else { return Err(offset) };
         let offset = offset.max(Offset(head.log_start_offset));
         let found = self.wait(deadline, || self.try_first_unread(&head, offset, bound)).await;

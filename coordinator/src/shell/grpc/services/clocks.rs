@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 
 use super::Services;
 
-pub struct ClockService {
+pub(crate) struct ClockService {
     services: Services,
     table: Mutex<Table>,
 }
@@ -34,7 +34,7 @@ enum Key {
 }
 
 impl ClockService {
-    pub fn new(services: Services) -> ClockService {
+    pub(crate) fn new(services: Services) -> ClockService {
         ClockService { services, table: Mutex::default() }
     }
 

@@ -24,7 +24,7 @@ struct Exported {
 }
 
 impl DiagnosisService {
-    pub fn new(services: Services) -> DiagnosisService {
+    pub(crate) fn new(services: Services) -> DiagnosisService {
         DiagnosisService { services, exported: Mutex::default() }
     }
 

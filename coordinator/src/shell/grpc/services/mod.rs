@@ -18,7 +18,7 @@ mod operations;
 mod pauses;
 mod prefix_limits;
 mod queries;
-pub mod raft;
+pub(crate) mod raft;
 mod reachability;
 mod rebalancing;
 pub(crate) mod recovery;
@@ -55,7 +55,7 @@ use crate::shell::raft::state_machine::Shared;
 
 /// The state that all services share.
 #[derive(Clone)]
-pub struct Services {
+pub(crate) struct Services {
     pub node_id: u64,
     pub raft: Raft,
     pub shared: Arc<Shared>,

@@ -75,16 +75,16 @@ pub(super) struct Budget {
 
 impl Budget {
     /// Counts a row. Returns whether it fits.
-    pub fn take<T: Message>(&mut self, row: &T) -> bool {
+    pub(super) fn take<T: Message>(&mut self, row: &T) -> bool {
         self.bytes += size_of::<T>() + row.encoded_len();
         !self.is_spent()
     }
 
-    pub fn is_spent(&self) -> bool {
+    pub(super) fn is_spent(&self) -> bool {
         self.bytes > RESPONSE_BYTES_MAX
     }
 
-    pub fn refusal() -> KafkaError {
+    pub(super) fn refusal() -> KafkaError {
         error(
             ErrorCode::InvalidRequest,
             format!("the response would exceed {} MiB; ask for less", RESPONSE_BYTES_MAX >> 20),

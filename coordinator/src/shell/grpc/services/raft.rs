@@ -22,7 +22,7 @@ use crate::shell::raft::proposer::Raft;
 use crate::shell::raft::rpc_codec as codec;
 use crate::store::{KvStore, SnapshotFile};
 
-pub struct RaftPeers {
+pub(crate) struct RaftPeers {
     pub raft: Raft,
     pub me: Arc<Identity>,
     pub store: Arc<dyn KvStore>,

@@ -28,7 +28,7 @@ use crate::shell::grpc::access::require_broker;
 use crate::shell::raft::blocking::blocking_if;
 use crate::shell::raft::network::PART_BYTES;
 
-pub struct RecoveryService {
+pub(crate) struct RecoveryService {
     services: Services,
     /// Not replicated: brokers repeat their reports until they are adopted.
     /// The set has the topics of every reported catalog.
@@ -36,7 +36,7 @@ pub struct RecoveryService {
 }
 
 impl RecoveryService {
-    pub fn new(services: Services) -> RecoveryService {
+    pub(crate) fn new(services: Services) -> RecoveryService {
         RecoveryService { services, collected: Mutex::default() }
     }
 

@@ -35,7 +35,7 @@ impl FromStr for CoordinatorPeer {
 }
 
 /// The form in which nodes compare their lists of peers.
-pub fn peer_list(peers: &[CoordinatorPeer]) -> Vec<String> {
+pub(crate) fn peer_list(peers: &[CoordinatorPeer]) -> Vec<String> {
     let peers: BTreeSet<&CoordinatorPeer> = peers.iter().collect_tree();
     peers.into_iter().map(ToString::to_string).collect()
 }

@@ -11,7 +11,7 @@ use crate::shell::raft::identity::Identity;
 use crate::shell::raft::network::Network;
 
 /// Adds the answers of those that are found. Raft uses such an address only for a member with the same data identity.
-pub async fn find_missing(me: &Identity, network: &Network, answers: &mut Answers) {
+pub(super) async fn find_missing(me: &Identity, network: &Network, answers: &mut Answers) {
     let Some(cluster) = me.cluster() else { return };
     let mut present = present(answers, &cluster);
     let missing: BTreeSet<u64> = answers.keys().map(|peer| peer.id).filter(|id| !present.contains(id)).collect();

@@ -9,11 +9,11 @@ use thalweg_proto::v1::IdentifyResponse;
 use super::peer::{CoordinatorPeer, peer_list};
 
 /// The response of each peer that was asked; `None` if it did not answer.
-pub type Answers = BTreeMap<CoordinatorPeer, Option<IdentifyResponse>>;
+pub(super) type Answers = BTreeMap<CoordinatorPeer, Option<IdentifyResponse>>;
 
 /// The decision after one round of requests.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Step {
+pub(super) enum Step {
     /// There is nothing to do but wait, for this reason.
     Wait(String),
     /// No configured node belongs to a cluster.
@@ -25,7 +25,7 @@ pub enum Step {
 }
 
 /// The inputs of the decision.
-pub struct View<'a> {
+pub(super) struct View<'a> {
     pub id: u64,
     pub identity: &'a Bytes,
     /// Raft's log is empty.
@@ -34,7 +34,7 @@ pub struct View<'a> {
 }
 
 impl View<'_> {
-    pub fn next_step(&self, answers: &Answers) -> Step {
+    pub(super) fn next_step(&self, answers: &Answers) -> Step {
         let present = || answers.iter().filter_map(|(peer, answer)| answer.as_ref().map(|answer| (peer, answer)));
         if let Some((peer, other)) = present().find(|(peer, answer)| answer.id != peer.id) {
             let (address, configured, id) = (&peer.address, peer.id, other.id);
@@ -104,7 +104,7 @@ impl View<'_> {
 ///
 /// A node without a cluster takes the one that most of its peers are in, preferring those that list its id. If there is no such
 /// cluster, all responses stay, and [`View::next_step`] reports what is wrong with them.
-pub fn drop_strangers(answers: &mut Answers, id: u64, cluster: Option<Bytes>) -> BTreeSet<CoordinatorPeer> {
+pub(super) fn drop_strangers(answers: &mut Answers, id: u64, cluster: Option<Bytes>) -> BTreeSet<CoordinatorPeer> {
     let Some(cluster) = cluster.or_else(|| prevailing_cluster(answers, id)) else { return BTreeSet::new() };
     let strangers = answers.iter_mut().filter_map(|(peer, answer)| {
         let is_stranger = |answer: &mut IdentifyResponse| {
@@ -133,14 +133,14 @@ fn prevailing_cluster(answers: &Answers, id: u64) -> Option<Bytes> {
 
 /// A node's role in the newest membership that any peer reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Known {
+pub(super) enum Known {
     Nothing,
     /// It follows without a vote.
     Learner,
     Voter,
 }
 
-pub fn known(answers: &Answers, id: u64) -> Known {
+pub(super) fn known(answers: &Answers, id: u64) -> Known {
     let index = |answer: &&IdentifyResponse| answer.membership_id.map_or(0, |id| id.index);
     let newest = answers.values().flatten().max_by_key(index);
     let Some(membership) = newest.and_then(|answer| answer.membership.as_ref()) else { return Known::Nothing };
@@ -152,7 +152,7 @@ pub fn known(answers: &Answers, id: u64) -> Known {
 }
 
 /// Addresses of leaders first, then of the other members.
-pub fn addresses_to_ask(members: &[(&CoordinatorPeer, &IdentifyResponse)]) -> Vec<String> {
+pub(super) fn addresses_to_ask(members: &[(&CoordinatorPeer, &IdentifyResponse)]) -> Vec<String> {
     let mut addresses = Vec::new();
     for (_, answer) in members {
         let nodes = answer.membership.iter().flat_map(|membership| &membership.nodes);

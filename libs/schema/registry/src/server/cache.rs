@@ -17,12 +17,12 @@ struct Generations<K, V> {
 }
 
 impl<K: Hash + Eq + Copy, V: Clone> Cache<K, V> {
-    pub fn new(weight_max: usize) -> Cache<K, V> {
+    pub(super) fn new(weight_max: usize) -> Cache<K, V> {
         let generations = Generations { young: HashMap::new(), young_weight: 0, old: HashMap::new() };
         Cache { generations: Mutex::new(generations), weight_max: weight_max / 2 }
     }
 
-    pub fn get(&self, key: &K) -> Option<V> {
+    pub(super) fn get(&self, key: &K) -> Option<V> {
         let mut generations = self.generations.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((value, _)) = generations.young.get(key) {
             return Some(value.clone());
@@ -33,7 +33,7 @@ impl<K: Hash + Eq + Copy, V: Clone> Cache<K, V> {
         Some(value)
     }
 
-    pub fn insert(&self, key: K, value: V, weight: usize) {
+    pub(super) fn insert(&self, key: K, value: V, weight: usize) {
         // Declared first, so that it is freed after the lock is released.
         let _evicted;
         let generations = &mut *self.generations.lock().unwrap_or_else(PoisonError::into_inner);

@@ -20,47 +20,47 @@ pub(super) struct Error {
 }
 
 impl Error {
-    pub fn new(code: u32, message: impl Into<String>) -> Error {
+    pub(super) fn new(code: u32, message: impl Into<String>) -> Error {
         Error { code, message: message.into(), depends_on_copy: false, denial: None }
     }
 
-    pub fn on_copy(self) -> Error {
+    pub(super) fn on_copy(self) -> Error {
         Error { depends_on_copy: true, ..self }
     }
 
-    pub fn denied(operation: Operation, subject: Option<&str>) -> Error {
+    pub(super) fn denied(operation: Operation, subject: Option<&str>) -> Error {
         Error { denial: Some((operation, subject.map(str::to_owned))), ..Error::new(DENIED, "") }
     }
 
-    pub fn no_subject(subject: &str) -> Error {
+    pub(super) fn no_subject(subject: &str) -> Error {
         Error::new(NO_SUBJECT, format!("Subject '{subject}' not found.")).on_copy()
     }
 
-    pub fn no_version(version: impl Display) -> Error {
+    pub(super) fn no_version(version: impl Display) -> Error {
         Error::new(NO_VERSION, format!("Version {version} not found.")).on_copy()
     }
 
-    pub fn no_schema(id: impl Display) -> Error {
+    pub(super) fn no_schema(id: impl Display) -> Error {
         Error::new(NO_SCHEMA, format!("Schema {id} not found")).on_copy()
     }
 
-    pub fn invalid_schema(cause: impl Display) -> Error {
+    pub(super) fn invalid_schema(cause: impl Display) -> Error {
         Error::new(INVALID_SCHEMA, format!("Invalid schema: {cause}"))
     }
 
-    pub fn not_permitted(message: String) -> Error {
+    pub(super) fn not_permitted(message: String) -> Error {
         Error::new(NOT_PERMITTED, message).on_copy()
     }
 
-    pub fn unavailable(cause: impl Display) -> Error {
+    pub(super) fn unavailable(cause: impl Display) -> Error {
         Error::new(NO_LEADER, format!("The schema registry cannot reach the coordinators: {cause}"))
     }
 
-    pub fn busy() -> Error {
+    pub(super) fn busy() -> Error {
         Error::new(BUSY, "The schema registry has too many requests in progress. Try again.")
     }
 
-    pub fn status(&self) -> StatusCode {
+    pub(super) fn status(&self) -> StatusCode {
         let status = if self.code < 1_000 { self.code } else { self.code / 100 };
         StatusCode::from_u16(status as u16).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }

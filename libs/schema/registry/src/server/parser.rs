@@ -44,7 +44,7 @@ pub(super) struct Draft {
 
 impl Draft {
     /// Before and after normalization, and then those of the `map<>` form.
-    pub fn digests(&self) -> [Digest; 4] {
+    pub(super) fn digests(&self) -> [Digest; 4] {
         [self.plain_digest, self.content.digest, self.map_form_digests[0], self.map_form_digests[1]]
     }
 
@@ -54,7 +54,7 @@ impl Draft {
 }
 
 impl Parser {
-    pub fn new() -> Parser {
+    pub(super) fn new() -> Parser {
         let pool = |threads| Pool {
             threads: Arc::new(Semaphore::new(threads)),
             memory: Arc::new(Semaphore::new(DRAFTS_WEIGHT_MAX)),
@@ -80,7 +80,7 @@ impl Parser {
         task.await.unwrap_or_else(|_| Err(Error::invalid_schema("the registry failed on it. Please report this.")))
     }
 
-    pub async fn draft(&self, definition: Definition, sources: Sources, normalize: bool) -> Result<Arc<Draft>> {
+    pub(super) async fn draft(&self, definition: Definition, sources: Sources, normalize: bool) -> Result<Arc<Draft>> {
         let weight = weight(definition.format, &definition.text, &sources);
         let share = weight.min(DRAFTS_WEIGHT_MAX / 2) as u32;
         let memory =
@@ -131,13 +131,13 @@ impl Parser {
     }
 
     /// The file descriptor of a stored Protobuf schema, in base64.
-    pub async fn serialized(&self, replica: &Replica, key: Key) -> Result<Option<String>> {
+    pub(super) async fn serialized(&self, replica: &Replica, key: Key) -> Result<Option<String>> {
         let (schema, weight) = self.stored(replica, key).await?;
         self.run(weight, move || Ok(schema.serialized())).await
     }
 
     /// The reasons against the first version that has any. Other requests get a thread between two comparisons.
-    pub async fn compare(&self, replica: &Replica, draft: &Draft, all: &[Comparison]) -> Result<Vec<String>> {
+    pub(super) async fn compare(&self, replica: &Replica, draft: &Draft, all: &[Comparison]) -> Result<Vec<String>> {
         let mut messages = Vec::new();
         for comparisons in all.chunk_by(|one, other| one.version == other.version) {
             for &comparison @ Comparison { version, key, direction, is_only_of_scales } in comparisons {

@@ -37,7 +37,7 @@ struct Progress {
 }
 
 impl Replica {
-    pub fn new(store: Arc<dyn Store>) -> Replica {
+    pub(super) fn new(store: Arc<dyn Store>) -> Replica {
         Replica {
             store,
             catalog: RwLock::default(),
@@ -48,25 +48,25 @@ impl Replica {
         }
     }
 
-    pub fn store(&self) -> &dyn Store {
+    pub(super) fn store(&self) -> &dyn Store {
         &*self.store
     }
 
-    pub fn read<T>(&self, read: impl FnOnce(&Catalog) -> T) -> T {
+    pub(super) fn read<T>(&self, read: impl FnOnce(&Catalog) -> T) -> T {
         read(&self.catalog.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    pub fn is_following(&self) -> bool {
+    pub(super) fn is_following(&self) -> bool {
         let progress = self.progress.borrow();
         progress.position.is_some() && progress.failure.is_none()
     }
 
-    pub fn set_failure(&self, cause: String) {
+    pub(super) fn set_failure(&self, cause: String) {
         self.progress.send_modify(|progress| progress.failure = Some(cause));
     }
 
     /// Runs until its task is aborted.
-    pub async fn follow(self: Arc<Self>) {
+    pub(super) async fn follow(self: Arc<Self>) {
         let (mut backoff, mut outage, began) = (BACKOFF, LastingCause::NONE, Instant::now());
         loop {
             let cause = self.follow_stream().await;
@@ -121,12 +121,12 @@ impl Replica {
     }
 
     /// Waits for the first load.
-    pub async fn loaded(&self) -> Result<()> {
+    pub(super) async fn loaded(&self) -> Result<()> {
         if self.progress.borrow().position.is_some() { Ok(()) } else { self.catch_up().await }
     }
 
     /// Waits until the copy has every change that any node acknowledged before this call.
-    pub async fn catch_up(&self) -> Result<()> {
+    pub(super) async fn catch_up(&self) -> Result<()> {
         let started = Instant::now();
         let attempts = async {
             loop {
@@ -143,7 +143,7 @@ impl Replica {
     }
 
     /// Like [`Replica::catch_up`], but soon settles for the copy as it is. Returns whether it caught up.
-    pub async fn refresh(&self) -> Result<bool> {
+    pub(super) async fn refresh(&self) -> Result<bool> {
         if self.progress.borrow().position.is_none() {
             return self.catch_up().await.map(|()| true);
         }
@@ -175,7 +175,7 @@ impl Replica {
     }
 
     /// Waits, without a limit, for the copy to include `target`. `known` is its position before the leader named `target`.
-    pub async fn reach(&self, known: SchemaPosition, target: SchemaPosition) {
+    pub(super) async fn reach(&self, known: SchemaPosition, target: SchemaPosition) {
         // Coordinators that lost their state can be behind the copy, whose revision then proves nothing.
         let has_diverged = known != target && known.revision >= target.revision;
         let is_reached = |progress: &Progress| {
@@ -187,7 +187,7 @@ impl Replica {
     }
 
     /// Runs `attempt` on the copy. A refusal that a newer copy might not give counts only after catching up.
-    pub async fn confirmed<T, F: Future<Output = Result<T>>>(&self, attempt: impl Fn() -> F) -> Result<T> {
+    pub(super) async fn confirmed<T, F: Future<Output = Result<T>>>(&self, attempt: impl Fn() -> F) -> Result<T> {
         self.loaded().await?;
         let position = self.read(|catalog| catalog.position);
         let refusal = match attempt().await {
@@ -199,12 +199,12 @@ impl Replica {
     }
 
     /// For answers that later changes rarely affect. Only a miss asks the coordinators.
-    pub async fn find<T>(&self, read: impl Fn(&Catalog) -> Result<T>) -> Result<T> {
+    pub(super) async fn find<T>(&self, read: impl Fn(&Catalog) -> Result<T>) -> Result<T> {
         self.confirmed(|| std::future::ready(self.read(&read))).await
     }
 
     /// For answers that should include the latest changes.
-    pub async fn find_recent<T>(&self, read: impl Fn(&Catalog) -> Result<T>) -> Result<T> {
+    pub(super) async fn find_recent<T>(&self, read: impl Fn(&Catalog) -> Result<T>) -> Result<T> {
         if self.refresh().await? { self.read(read) } else { self.find(read).await }
     }
 }

@@ -9,7 +9,7 @@ use tokio::sync::{Mutex as Turn, OwnedMutexGuard};
 pub(super) struct Turns(Mutex<HashMap<String, Weak<Turn<()>>>>);
 
 impl Turns {
-    pub async fn take(&self, subject: &str) -> OwnedMutexGuard<()> {
+    pub(super) async fn take(&self, subject: &str) -> OwnedMutexGuard<()> {
         self.of(subject).lock_owned().await
     }
 

@@ -35,13 +35,13 @@ pub(super) enum Commit {
 
 impl Writer {
     /// The caller runs the future as a task.
-    pub fn new(replica: Arc<Replica>) -> (Writer, impl Future<Output = ()>) {
+    pub(super) fn new(replica: Arc<Replica>) -> (Writer, impl Future<Output = ()>) {
         let (sender, receiver) = mpsc::channel(QUEUE_MAX);
         (Writer(sender), run(replica, receiver))
     }
 
     /// Returns once the copy shows the change. `None` if a registration needs more checks because the registry changed.
-    pub async fn submit(&self, write: Write, caller: &Caller) -> Result<Option<Outcome>> {
+    pub(super) async fn submit(&self, write: Write, caller: &Caller) -> Result<Option<Outcome>> {
         let (reply, answer) = oneshot::channel();
         let job = Job { write, caller: Arc::clone(caller), reply, goes_alone: false };
         self.0.try_send(job).map_err(|_| Error::busy())?;

@@ -25,7 +25,7 @@ impl Access for Limited {
     }
 }
 
-pub fn limited(cluster: &Cluster, operations: &'static [Operation]) -> Node {
+pub(crate) fn limited(cluster: &Cluster, operations: &'static [Operation]) -> Node {
     Node(Client::local(&cluster.registries[1], Arc::new(Limited(operations))))
 }
 

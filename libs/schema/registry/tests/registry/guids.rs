@@ -86,4 +86,4 @@ async fn a_header_names_the_schema_and_a_number_does_not() {
     }
 }
 
-pub const FOREIGN: &str = "01234567-89ab-cdef-0123-456789abcdef";
+pub(crate) const FOREIGN: &str = "01234567-89ab-cdef-0123-456789abcdef";

@@ -13,10 +13,10 @@ use thalweg_schema_registry::{Store, StoreError};
 use tokio::sync::{Mutex, watch};
 
 #[derive(Clone, Default)]
-pub struct MemoryStore(watch::Sender<State>);
+pub(crate) struct MemoryStore(watch::Sender<State>);
 
 #[derive(Default)]
-pub struct State {
+pub(crate) struct State {
     pub entries: BTreeMap<(u8, String, i32), SchemaEntry>,
     pub position: SchemaPosition,
     pub last_id: i32,
@@ -46,13 +46,13 @@ pub struct State {
 }
 
 impl MemoryStore {
-    pub fn with<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
+    pub(crate) fn with<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
         let mut result = None;
         self.0.send_modify(|state| result = Some(act(state)));
         result.unwrap()
     }
 
-    pub async fn until(&self, condition: impl Fn(&State) -> bool) {
+    pub(crate) async fn until(&self, condition: impl Fn(&State) -> bool) {
         let mut states = self.0.subscribe();
         let reached = tokio::time::timeout(Duration::from_secs(60), states.wait_for(|state| condition(state))).await;
         reached.expect("the store reaches the state").unwrap();

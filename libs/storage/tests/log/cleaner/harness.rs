@@ -18,7 +18,7 @@ use thalweg_world::disk::SimDisk;
 use crate::support::{append, contents, flush, open_dir, open_log, partition_path, small_config};
 
 #[derive(Debug)]
-pub struct Replica {
+pub(super) struct Replica {
     pub disk: SimDisk,
     pub dir: LogDir,
     pub log: PartitionLog,
@@ -27,18 +27,18 @@ pub struct Replica {
 }
 
 impl Replica {
-    pub fn new() -> Replica {
+    pub(super) fn new() -> Replica {
         Replica::open(SimDisk::new())
     }
 
     /// As a broker does: the topic's configuration comes after recovery.
-    pub fn open(disk: SimDisk) -> Replica {
+    pub(super) fn open(disk: SimDisk) -> Replica {
         let mut replica = Replica::open_uncompacted(disk);
         replica.log.set_config(compacted());
         replica
     }
 
-    pub fn open_uncompacted(disk: SimDisk) -> Replica {
+    pub(super) fn open_uncompacted(disk: SimDisk) -> Replica {
         let dir = open_dir(&disk).unwrap();
         let mut log = open_log(&dir, small_config()).unwrap();
         log.advance_high_watermark(Offset::MAX);
@@ -50,7 +50,7 @@ impl Replica {
     }
 
     /// One segment for each text; see [`Replica::write`].
-    pub fn with(segments: &[&str]) -> Replica {
+    pub(super) fn with(segments: &[&str]) -> Replica {
         let mut replica = Replica::new();
         for text in segments {
             replica.write(text);
@@ -60,43 +60,43 @@ impl Replica {
     }
 
     /// One batch for each word; see [`keyed`].
-    pub fn write(&mut self, text: &str) {
+    pub(super) fn write(&mut self, text: &str) {
         for keys in text.split(' ') {
             let time = Timestamp(1000 + self.log.log_end_offset().0);
             self.append(keyed(RecordBatchBuilder::new(Compression::None), keys, time));
         }
     }
 
-    pub fn append(&mut self, batch: Vec<u8>) {
+    pub(super) fn append(&mut self, batch: Vec<u8>) {
         append(&mut self.log, batch).unwrap();
         self.log.advance_high_watermark(Offset::MAX);
     }
 
-    pub fn roll(&mut self) {
+    pub(super) fn roll(&mut self) {
         self.log.roll_for_cleaning(&CleanerInput { is_forced: true, ..self.input }).unwrap();
         flush(&mut self.log);
     }
 
     /// Keeps the cleaner from merging segments. Nothing can be written afterwards.
-    pub fn unmerged(mut self) -> Replica {
+    pub(super) fn unmerged(mut self) -> Replica {
         self.log.set_config(LogConfig { segment_bytes: 1, ..compacted() });
         self
     }
 
-    pub fn status(&mut self) -> CleanerStatus {
+    pub(super) fn status(&mut self) -> CleanerStatus {
         self.log.cleaner_status(&self.input).unwrap()
     }
 
-    pub fn job(&mut self) -> CleaningJob {
+    pub(super) fn job(&mut self) -> CleaningJob {
         self.log.cleaning_job(&self.input).unwrap().unwrap()
     }
 
-    pub fn run(&self, job: CleaningJob) -> Result<CleanedStep, CleanError> {
+    pub(super) fn run(&self, job: CleaningJob) -> Result<CleanedStep, CleanError> {
         job.run(self.memory_bytes, &mut |_| ControlFlow::Continue(()))
     }
 
     /// Runs jobs until none is due.
-    pub fn clean(&mut self) -> Result<Vec<CleanStats>, CleanError> {
+    pub(super) fn clean(&mut self) -> Result<Vec<CleanStats>, CleanError> {
         let mut passes = Vec::new();
         while let Some(mut job) = self.log.cleaning_job(&self.input)? {
             passes.push(loop {
@@ -111,7 +111,7 @@ impl Replica {
     }
 
     /// One fetch; returns whether it brought anything.
-    pub fn fetch(&mut self, leader: &ReadView, max_bytes: usize) -> bool {
+    pub(super) fn fetch(&mut self, leader: &ReadView, max_bytes: usize) -> bool {
         let bytes = leader.read(self.log.log_end_offset(), Offset::MAX, max_bytes, true).unwrap().read().unwrap();
         let batches: Vec<&[u8]> = Batches::new(&bytes).map(|batch| batch.unwrap().1).collect();
         for result in self.log.append_batches(&batches, Timestamp(1000), LeaderEpoch::NONE, AppendOrigin::Replica) {
@@ -123,7 +123,7 @@ impl Replica {
     }
 
     /// Reads as Kafka's consumer does with `read_committed`.
-    pub fn committed(&self) -> Vec<Record> {
+    pub(super) fn committed(&self) -> Vec<Record> {
         let (view, mut records) = (self.log.view(), Vec::new());
         let mut from = view.log_start_offset();
         while from < view.last_stable_offset() {
@@ -153,7 +153,7 @@ impl Replica {
     }
 
     /// The committed records as `a3 B4`: key and offset.
-    pub fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         let word = |record: &Record| {
             let key = record.key.as_ref().map_or('-', |key| char::from(key[0]));
             format!("{}{}", if record.value.is_none() { key.to_ascii_uppercase() } else { key }, record.offset)
@@ -161,15 +161,15 @@ impl Replica {
         self.committed().iter().map(word).collect::<Vec<_>>().join(" ")
     }
 
-    pub fn headers(&self) -> Vec<BatchHeader> {
+    pub(super) fn headers(&self) -> Vec<BatchHeader> {
         Batches::new(&contents(&self.log.view())).map(|batch| batch.unwrap().0).collect()
     }
 
-    pub fn files(&self, suffix: &str) -> Vec<PathBuf> {
+    pub(super) fn files(&self, suffix: &str) -> Vec<PathBuf> {
         self.disk.dump().into_keys().filter(|path| path.to_string_lossy().ends_with(suffix)).collect()
     }
 
-    pub fn scrub(&self) {
+    pub(super) fn scrub(&self) {
         let snapshot = self.log.snapshot();
         assert!(!snapshot.check_files().unwrap());
         snapshot.check_segment_ends().unwrap();
@@ -177,12 +177,12 @@ impl Replica {
     }
 }
 
-pub fn compacted() -> LogConfig {
+pub(super) fn compacted() -> LogConfig {
     LogConfig { compact: true, delete: false, ..small_config() }
 }
 
 /// One record for each letter, which is its key. A capital is a tombstone, and `-` has no key.
-pub fn keyed(mut builder: RecordBatchBuilder, keys: &str, time: Timestamp) -> Vec<u8> {
+pub(super) fn keyed(mut builder: RecordBatchBuilder, keys: &str, time: Timestamp) -> Vec<u8> {
     for (key, time) in keys.bytes().zip(time.0..) {
         let (text, lower) = (time.to_string(), [key.to_ascii_lowercase()]);
         let value = (!key.is_ascii_uppercase()).then_some(text.as_bytes());
@@ -192,7 +192,7 @@ pub fn keyed(mut builder: RecordBatchBuilder, keys: &str, time: Timestamp) -> Ve
 }
 
 /// A transactional batch.
-pub fn in_txn(id: i64, sequence: i32, keys: &str) -> Vec<u8> {
+pub(super) fn in_txn(id: i64, sequence: i32, keys: &str) -> Vec<u8> {
     let (id, epoch) = (thalweg_model::ProducerId(id), thalweg_model::ProducerEpoch(0));
     keyed(
         RecordBatchBuilder::new(Compression::None).producer(id, epoch, sequence).transactional(),
@@ -201,28 +201,28 @@ pub fn in_txn(id: i64, sequence: i32, keys: &str) -> Vec<u8> {
     )
 }
 
-pub fn decode(batch: &[u8]) -> Vec<Record> {
+pub(super) fn decode(batch: &[u8]) -> Vec<Record> {
     verify_crc(batch).unwrap();
     Records::open(&Bytes::copy_from_slice(batch), 64 << 20).unwrap().map(Result::unwrap).collect()
 }
 
 /// The last record of each key that is not deleted.
-pub fn table(records: impl IntoIterator<Item = Record>) -> BTreeMap<Option<Bytes>, Record> {
+pub(super) fn table(records: impl IntoIterator<Item = Record>) -> BTreeMap<Option<Bytes>, Record> {
     let mut table = BTreeMap::new();
     table.extend(records.into_iter().map(|record| (record.key.clone(), record)));
     table.retain(|_, record| record.value.is_some());
     table
 }
 
-pub fn file(base_offset: i64, suffix: &str) -> PathBuf {
+pub(super) fn file(base_offset: i64, suffix: &str) -> PathBuf {
     partition_path(&format!("{base_offset:020}{suffix}"))
 }
 
 /// SplitMix64.
-pub struct Random(pub u64);
+pub(super) struct Random(pub u64);
 
 impl Random {
-    pub fn below(&mut self, bound: usize) -> usize {
+    pub(super) fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);

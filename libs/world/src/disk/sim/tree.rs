@@ -31,14 +31,14 @@ pub(super) enum Node {
 
 impl State {
     /// Counts a change; fails if the power is off or a fault is due. Writes handle `short` themselves.
-    pub fn begin(&mut self, operation: Operation) -> io::Result<()> {
+    pub(super) fn begin(&mut self, operation: Operation) -> io::Result<()> {
         match self.due_fault(operation)? {
             Some(fault) => Err(fault.error.into()),
             None => Ok(()),
         }
     }
 
-    pub fn due_fault(&mut self, operation: Operation) -> io::Result<Option<Fault>> {
+    pub(super) fn due_fault(&mut self, operation: Operation) -> io::Result<Option<Fault>> {
         self.operation_count += 1;
         if self.power_off_at.is_some_and(|limit| self.operation_count > limit) {
             return Err(io::Error::other("the power is off"));
@@ -51,7 +51,7 @@ impl State {
         Ok(Some(self.faults.remove(index)))
     }
 
-    pub fn find(&self, path: &Path) -> io::Result<u64> {
+    pub(super) fn find(&self, path: &Path) -> io::Result<u64> {
         let mut at = ROOT;
         for name in names(path)? {
             at = *self.dir(at)?.get(&name).ok_or(io::ErrorKind::NotFound)?;
@@ -59,7 +59,7 @@ impl State {
         Ok(at)
     }
 
-    pub fn parent(&self, path: &Path) -> io::Result<(u64, String)> {
+    pub(super) fn parent(&self, path: &Path) -> io::Result<(u64, String)> {
         let mut parts = names(path)?;
         let name = parts.pop().ok_or(io::ErrorKind::InvalidInput)?;
         let mut at = ROOT;
@@ -70,7 +70,7 @@ impl State {
         Ok((at, name))
     }
 
-    pub fn dir(&self, id: u64) -> io::Result<&BTreeMap<String, u64>> {
+    pub(super) fn dir(&self, id: u64) -> io::Result<&BTreeMap<String, u64>> {
         match self.nodes.get(&id) {
             Some(Node::Dir { live, .. }) => Ok(live),
             Some(Node::File { .. }) => Err(io::ErrorKind::NotADirectory.into()),
@@ -78,40 +78,40 @@ impl State {
         }
     }
 
-    pub fn dir_mut(&mut self, id: u64) -> io::Result<&mut BTreeMap<String, u64>> {
+    pub(super) fn dir_mut(&mut self, id: u64) -> io::Result<&mut BTreeMap<String, u64>> {
         match self.nodes.get_mut(&id) {
             Some(Node::Dir { live, .. }) => Ok(live),
             _ => Err(io::ErrorKind::NotADirectory.into()),
         }
     }
 
-    pub fn file(&self, id: u64) -> io::Result<&Arc<Vec<u8>>> {
+    pub(super) fn file(&self, id: u64) -> io::Result<&Arc<Vec<u8>>> {
         match self.nodes.get(&id) {
             Some(Node::File { live, .. }) => Ok(live),
             _ => Err(io::ErrorKind::IsADirectory.into()),
         }
     }
 
-    pub fn add(&mut self, node: Node) -> u64 {
+    pub(super) fn add(&mut self, node: Node) -> u64 {
         let id = self.next_node;
         self.next_node += 1;
         self.nodes.insert(id, node);
         id
     }
 
-    pub fn link(&mut self, dir: u64, name: String, id: u64) -> io::Result<()> {
+    pub(super) fn link(&mut self, dir: u64, name: String, id: u64) -> io::Result<()> {
         self.dir_mut(dir)?.insert(name.clone(), id);
         self.pending.push(Pending::Link { dir, name, id });
         Ok(())
     }
 
-    pub fn unlink(&mut self, dir: u64, name: String) -> io::Result<()> {
+    pub(super) fn unlink(&mut self, dir: u64, name: String) -> io::Result<()> {
         self.dir_mut(dir)?.remove(&name);
         self.pending.push(Pending::Unlink { dir, name });
         Ok(())
     }
 
-    pub fn write(&mut self, id: u64, bytes: &[u8], position: u64) {
+    pub(super) fn write(&mut self, id: u64, bytes: &[u8], position: u64) {
         let now = self.now;
         let Some(Node::File { live, modified, .. }) = self.nodes.get_mut(&id) else { return };
         let grown = put(Arc::make_mut(live), bytes, position);

@@ -9,7 +9,7 @@ use thalweg_client::{Client, Consumer, ConsumerConfig, Isolation, Offset, Offset
 
 use crate::{PATIENCE, PAUSE, Run, micros, retrying};
 
-pub async fn follow(run: &Run) -> Result<()> {
+pub(crate) async fn follow(run: &Run) -> Result<()> {
     let mut history = run.create_history(&run.options.name)?;
     let mut consumer = consumer(&run.connect().await?)?;
     consumer.assign(run.partitions.iter().map(|tp| (tp.clone(), StartAt::Offset(Offset::ZERO))))?;
@@ -20,7 +20,7 @@ pub async fn follow(run: &Run) -> Result<()> {
 }
 
 /// Reads one partition at a time, so that each compacted one is read well within `delete.retention.ms`.
-pub async fn read_out(run: &Run) -> Result<()> {
+pub(crate) async fn read_out(run: &Run) -> Result<()> {
     let mut history = run.create_history(&run.options.name)?;
     let client = run.connect().await?;
     let stable_by = Instant::now() + STABLE_WITHIN;

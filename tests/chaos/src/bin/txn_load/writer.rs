@@ -40,7 +40,7 @@ enum Plan {
     Stall,
 }
 
-pub async fn write(run: Arc<Run>, number: i64) -> Result<()> {
+pub(crate) async fn write(run: Arc<Run>, number: i64) -> Result<()> {
     let is_v2 = number % 2 == 0;
     let name = format!("{}-{number}-v{}", run.options.name, 1 + u8::from(is_v2));
     let (client, history) = (run.connect().await?, run.create_history(&name)?);

@@ -13,7 +13,7 @@ use crate::assignment::{GROUP, REBALANCE_TIMEOUT_MS, SESSION_MS, TOPICS, positio
 use crate::rng::Rng;
 
 #[derive(Debug, Default)]
-pub struct Thread {
+pub(super) struct Thread {
     pub id: String,
     pub process: usize,
     pub epoch: i32,
@@ -32,28 +32,28 @@ pub struct Thread {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Role {
+pub(super) enum Role {
     Active,
     Standby,
 }
 
 /// The position of a subtopology, and a partition.
-pub type Task = (usize, i32);
+pub(super) type Task = (usize, i32);
 
 impl Thread {
     /// A process has two threads, and the first thread of all is a static member.
-    pub fn new(number: usize, rng: &mut Rng) -> Thread {
+    pub(super) fn new(number: usize, rng: &mut Rng) -> Thread {
         let instance_id = (number == 0).then(|| "static".to_owned());
         Thread { id: format!("m{}", rng.below(1 << 40)), process: number / 2, instance_id, ..Thread::default() }
     }
 
-    pub fn leave(&mut self, coordinator: &mut Coordinator, settings: &StreamsSettings) {
+    pub(super) fn leave(&mut self, coordinator: &mut Coordinator, settings: &StreamsSettings) {
         self.epoch = if self.instance_id.is_some() { -2 } else { -1 };
         coordinator.call(self.heartbeat(settings));
     }
 
     /// Returns the code of the response that it handled.
-    pub fn step(
+    pub(super) fn step(
         &mut self,
         coordinator: &mut Coordinator,
         settings: &StreamsSettings,

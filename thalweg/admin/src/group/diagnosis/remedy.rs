@@ -12,7 +12,7 @@ pub(super) struct Remedies<'a> {
 }
 
 impl Remedies<'_> {
-    pub fn of(&self, condition: Condition) -> Option<String> {
+    pub(super) fn of(&self, condition: Condition) -> Option<String> {
         let Remedies { found, commands } = self;
         Some(match condition {
             Condition::NotCommitting if !found.is_problem => {

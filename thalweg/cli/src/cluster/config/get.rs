@@ -8,7 +8,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::print_line;
 
 #[derive(Debug, Args)]
-pub struct Get {
+pub(crate) struct Get {
     key: String,
     /// The broker to query [default: any live broker]
     #[arg(long, value_name = "ID")]
@@ -18,7 +18,7 @@ pub struct Get {
 }
 
 impl Get {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let configs = config::list(&self.connection.open().await?, self.broker).await?;
         let found = configs.iter().find(|entry| entry.name == self.key).ok_or_else(|| {
             Failure::not_found(format!("there is no setting {}; see `thalweg cluster config list -a`", self.key))

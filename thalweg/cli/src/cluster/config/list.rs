@@ -10,7 +10,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, print_reports};
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     /// The broker to query [default: any live broker]
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
@@ -24,7 +24,7 @@ pub struct List {
 }
 
 impl List {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let configs = config::list(&self.connection.open().await?, self.broker).await?;
         if self.output.format.is_data() {
             return print_reports(self.output.format, configs.iter().map(ConfigView::of));

@@ -8,7 +8,7 @@ use clap::Subcommand;
 use thalweg_admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
-pub enum ConfigCommand {
+pub(crate) enum ConfigCommand {
     /// List a broker's effective settings
     List(list::List),
     /// Print one setting's value
@@ -17,7 +17,7 @@ pub enum ConfigCommand {
     Set(set::Set),
 }
 
-pub async fn run(command: ConfigCommand) -> Result<(), Failure> {
+pub(super) async fn run(command: ConfigCommand) -> Result<(), Failure> {
     match command {
         ConfigCommand::List(verb) => verb.run().await,
         ConfigCommand::Get(verb) => verb.run().await,

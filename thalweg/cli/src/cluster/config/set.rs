@@ -13,7 +13,7 @@ use crate::shared::output::note;
 use crate::shared::preview::Preview;
 
 #[derive(Debug, Args)]
-pub struct Set {
+pub(crate) struct Set {
     /// Settings such as log.retention.ms=7d, or one KEY and its VALUE
     #[arg(value_name = "KEY=VALUE", group = "Changes", allow_negative_numbers = true)]
     pairs: Vec<String>,
@@ -29,7 +29,7 @@ pub struct Set {
 }
 
 impl Set {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let mut changes = self.changes.list();
         let pairs = match &self.pairs[..] {
             [key, value] if !key.contains('=') => vec![format!("{key}={value}")],

@@ -10,7 +10,7 @@ use super::from_bucket::moment;
 use crate::shared::output::{Table, note, print_line};
 
 /// Unless `is_wide`, it leaves out the partitions where a group just continues, and shortens long tables.
-pub fn print_tables(report: &Report, is_wide: bool) -> Result<(), Failure> {
+pub(super) fn print_tables(report: &Report, is_wide: bool) -> Result<(), Failure> {
     let groups = report.groups.iter().filter(|one| is_wide || one.is_affected()).map(group_row);
     let headings =
         ["GROUP", "PARTITION", "RESUMES AT", "READ AGAIN", "MAYBE AGAIN", "SKIPPED", "READ AND LOST", "EARLIER OUTPUT"];
@@ -29,7 +29,7 @@ pub fn print_tables(report: &Report, is_wide: bool) -> Result<(), Failure> {
     print(&headings, transactions.collect(), is_wide)
 }
 
-pub fn explain(report: &Report) {
+pub(super) fn explain(report: &Report) {
     let has_holes = explain_holes(report);
     let count = |has: fn(&GroupPartition) -> bool| report.groups.iter().filter(|one| has(one)).count();
     if !report.groups.is_empty() {

@@ -17,7 +17,7 @@ use crate::shared::output::{Format, note};
 use crate::shared::stopped_node::{StoppedNode, Target};
 
 #[derive(Debug, Args)]
-pub struct Restore {
+pub(crate) struct Restore {
     /// A file that `thalweg cluster backup` wrote, or - for standard input
     #[arg(required_unless_present = "from")]
     file: Option<PathBuf>,
@@ -44,7 +44,7 @@ pub struct Restore {
 }
 
 impl Restore {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         match &self.file {
             Some(file) => self.run_with(file).await,
             None => self.run_from(self.from.as_deref().unwrap_or_default()).await,

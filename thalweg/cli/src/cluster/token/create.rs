@@ -18,7 +18,7 @@ use crate::shared::connection::coordinators::{Connect, Coordinators, check_error
 use crate::shared::output::{Output, note, print_line, print_value};
 
 #[derive(Debug, Args)]
-pub struct Create {
+pub(crate) struct Create {
     /// How long the token is valid, such as 30m, 12h or 7d; at most 30d
     #[arg(long, default_value = "1h", value_name = "DURATION", value_parser = duration_ms)]
     expires: i64,
@@ -32,7 +32,7 @@ pub struct Create {
 }
 
 impl Create {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let file = self.out.as_ref().filter(|path| !is_dash(path));
         if let Some(path) = file.filter(|path| is_special(path)) {
             return Err(Failure::usage(format!(

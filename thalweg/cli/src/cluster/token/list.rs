@@ -11,7 +11,7 @@ use crate::shared::connection::coordinators::{Connect, with_timeout};
 use crate::shared::output::{Output, Table, print_value};
 
 #[derive(Debug, Args)]
-pub struct List {
+pub(crate) struct List {
     #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
@@ -19,7 +19,7 @@ pub struct List {
 }
 
 impl List {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let list =
             |channel| async move { NodesClient::new(channel).list_tokens(with_timeout(ListTokensRequest {})).await };
         let answer = self.connect.find().await?.call(list).await?;

@@ -8,7 +8,7 @@ use clap::Subcommand;
 use thalweg_admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
-pub enum TokenCommand {
+pub(crate) enum TokenCommand {
     /// Create a join token; it is shown only once
     Create(create::Create),
     /// List the tokens, without their secrets
@@ -17,7 +17,7 @@ pub enum TokenCommand {
     Revoke(revoke::Revoke),
 }
 
-pub async fn run(command: TokenCommand) -> Result<(), Failure> {
+pub(super) async fn run(command: TokenCommand) -> Result<(), Failure> {
     match command {
         TokenCommand::Create(verb) => verb.run().await,
         TokenCommand::List(verb) => verb.run().await,

@@ -10,7 +10,7 @@ use crate::shared::connection::coordinators::{Connect, check_error, with_timeout
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
-pub struct Revoke {
+pub(crate) struct Revoke {
     /// The token id, as `thalweg cluster token list` shows it
     id: String,
     #[command(flatten)]
@@ -20,7 +20,7 @@ pub struct Revoke {
 }
 
 impl Revoke {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let coordinators = self.connect.find().await?;
         self.confirm.ask_if_typed(&[format!("This revokes token {}. No more nodes can join with it.", self.id)])?;
         let revoke = |channel| {

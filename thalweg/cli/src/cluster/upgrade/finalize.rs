@@ -13,7 +13,7 @@ use crate::shared::connection::coordinators::{Connect, check_error, with_timeout
 use crate::shared::output::note;
 
 #[derive(Debug, Args)]
-pub struct Finalize {
+pub(crate) struct Finalize {
     /// The feature level [default: the highest that the leading coordinator supports]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     level: Option<u32>,
@@ -30,7 +30,7 @@ pub struct Finalize {
 }
 
 impl Finalize {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let coordinators = self.connect.find().await?;
         let before = describe(&coordinators).await?;
         let level = match self.without_brokers.is_empty() {

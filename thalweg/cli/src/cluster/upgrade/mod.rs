@@ -11,14 +11,14 @@ use thalweg_proto::v1::{DescribeLevelsRequest, DescribeLevelsResponse};
 use crate::shared::connection::coordinators::{Coordinators, with_timeout};
 
 #[derive(Debug, Subcommand)]
-pub enum UpgradeCommand {
+pub(crate) enum UpgradeCommand {
     /// Show the cluster's feature level and the levels that each node supports
     Status(status::Status),
     /// Enable the features of the new version; this prevents a downgrade
     Finalize(finalize::Finalize),
 }
 
-pub async fn run(command: UpgradeCommand) -> Result<(), Failure> {
+pub(super) async fn run(command: UpgradeCommand) -> Result<(), Failure> {
     match command {
         UpgradeCommand::Status(verb) => verb.run().await,
         UpgradeCommand::Finalize(verb) => verb.run().await,

@@ -12,7 +12,7 @@ use crate::shared::output::{Output, Table, print_line, print_value};
 use crate::shared::suggest;
 
 #[derive(Debug, Args)]
-pub struct Status {
+pub(crate) struct Status {
     #[command(flatten)]
     connect: Connect,
     #[command(flatten)]
@@ -20,7 +20,7 @@ pub struct Status {
 }
 
 impl Status {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let known = describe(&self.connect.find().await?).await?;
         if self.output.format.is_data() {
             let nodes: Vec<_> = known.nodes.iter().map(value).collect();

@@ -10,7 +10,7 @@ use thalweg_world::disk::create_dir_durable;
 
 /// # Errors
 /// The directory is neither empty nor marked.
-pub fn claim(data_dir: &Path) -> Result<()> {
+pub(super) fn claim(data_dir: &Path) -> Result<()> {
     if data_dir.join(FILE).is_file() {
         return Ok(());
     }
@@ -28,11 +28,11 @@ pub fn claim(data_dir: &Path) -> Result<()> {
     append(data_dir, "# The topics that `thalweg dev --demo` created. It writes to no others.").with_context(unusable)
 }
 
-pub fn add_topic(data_dir: &Path, id: TopicId) -> Result<()> {
+pub(super) fn add_topic(data_dir: &Path, id: TopicId) -> Result<()> {
     append(data_dir, &id.to_string()).with_context(|| format!("cannot write {}", data_dir.join(FILE).display()))
 }
 
-pub fn has_topic(data_dir: &Path, id: TopicId) -> Result<bool> {
+pub(super) fn has_topic(data_dir: &Path, id: TopicId) -> Result<bool> {
     let (path, id) = (data_dir.join(FILE), id.to_string());
     let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     Ok(text.lines().any(|line| line == id))

@@ -24,7 +24,7 @@ use crate::shared::stop::Stop;
 ///
 /// # Errors
 /// The directory holds other data, or the schema registry is off.
-pub fn prepare(arguments: &DevArguments) -> Result<()> {
+pub(super) fn prepare(arguments: &DevArguments) -> Result<()> {
     if !arguments.demo {
         return Ok(());
     }
@@ -35,7 +35,7 @@ pub fn prepare(arguments: &DevArguments) -> Result<()> {
 }
 
 /// The commands that the banner suggests.
-pub fn next_steps(kafka: &str, registry: &str) -> String {
+pub(super) fn next_steps(kafka: &str, registry: &str) -> String {
     format!(
         "thalweg topic consume orders --decode -b {kafka} --schema-registry {}
   thalweg group describe analytics -b {kafka}
@@ -47,7 +47,7 @@ pub fn next_steps(kafka: &str, registry: &str) -> String {
 /// Fills the cluster, prints the banner, and runs the shop until a signal. `kafka` has one address of each node.
 ///
 /// The cluster keeps running without the shop, because its user may have changed it on purpose.
-pub fn start(data_dir: &Path, kafka: &[SocketAddr], registry: &str, banner: String) {
+pub(super) fn start(data_dir: &Path, kafka: &[SocketAddr], registry: &str, banner: String) {
     let (data_dir, registry) = (data_dir.to_owned(), registry.to_owned());
     let kafka: Vec<String> = kafka.iter().map(|address| own_address(*address).to_string()).collect();
     thread::spawn(move || {

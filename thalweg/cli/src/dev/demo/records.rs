@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use thalweg_client::NewTopic;
 
 /// Every topic has a bounded size, so that the demo can be left running.
-pub fn topics() -> [NewTopic; 4] {
+pub(super) fn topics() -> [NewTopic; 4] {
     let small = |name: &str| NewTopic::new(name).partitions(1).config("segment.bytes", "1048576");
     let expiring = |name: &str| {
         let topic = small(name).config("cleanup.policy", "delete");
@@ -18,7 +18,7 @@ pub fn topics() -> [NewTopic; 4] {
     ]
 }
 
-pub struct Sale {
+pub(super) struct Sale {
     pub key: String,
     pub order: Value,
     pub customer: String,
@@ -27,7 +27,7 @@ pub struct Sale {
 
 impl Sale {
     /// The same on every machine, so that examples can show their output.
-    pub fn numbered(id: i64) -> Sale {
+    pub(super) fn numbered(id: i64) -> Sale {
         let hash = thalweg_client::producer::murmur2(&id.to_be_bytes()) as usize;
         let (person, quantity) = (hash % PEOPLE.len(), 1 + (hash >> 16) % 3);
         let ((name, country), (item, cents)) = (PEOPLE[person], ITEMS[(hash >> 8) % ITEMS.len()]);
@@ -43,11 +43,11 @@ impl Sale {
     }
 }
 
-pub const ORDERS: &str = "orders";
-pub const CUSTOMERS: &str = "customers";
-pub const MAIL: &str = "mail";
-pub const DEAD_LETTERS: &str = "dlq.mail";
-pub const ORDER_SCHEMA: &str = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [
+pub(super) const ORDERS: &str = "orders";
+pub(super) const CUSTOMERS: &str = "customers";
+pub(super) const MAIL: &str = "mail";
+pub(super) const DEAD_LETTERS: &str = "dlq.mail";
+pub(super) const ORDER_SCHEMA: &str = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [
     {"name": "id", "type": "long"},
     {"name": "customer", "type": "string"},
     {"name": "country", "type": "string"},

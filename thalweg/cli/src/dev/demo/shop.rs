@@ -19,7 +19,7 @@ use super::directory;
 use super::records::{CUSTOMERS, DEAD_LETTERS, MAIL, ORDER_SCHEMA, ORDERS, Sale, topics};
 use super::workers::{BILLING, MAILERS, Trouble};
 
-pub struct Shop {
+pub(super) struct Shop {
     admin: Admin,
     producer: Producer,
     topic_ids: BTreeMap<String, TopicId>,
@@ -33,7 +33,7 @@ impl Shop {
     ///
     /// # Errors
     /// One of its topics was not created by the demo, or the cluster refuses a step.
-    pub async fn open(client: &Client, data_dir: &Path, registry: &str) -> Result<Shop> {
+    pub(super) async fn open(client: &Client, data_dir: &Path, registry: &str) -> Result<Shop> {
         let admin = client.admin();
         let topic_ids = create_topics(&admin, data_dir).await?;
         let definition = Definition::new(Format::Avro, ORDER_SCHEMA, Vec::new());
@@ -66,7 +66,7 @@ impl Shop {
     }
 
     /// In a new shop, waits for the first commit and the first dead letter, which examples rely on.
-    pub async fn wait_for_workers(&self) {
+    pub(super) async fn wait_for_workers(&self) {
         let have_worked = async || {
             let letters = offsets(&self.admin, DEAD_LETTERS).await.unwrap_or_default();
             letters.values().any(|range| range.end > Offset::ZERO)
@@ -85,7 +85,7 @@ impl Shop {
     ///
     /// # Errors
     /// One of its topics was deleted. A new topic of that name is the user's.
-    pub async fn sell(&mut self) -> Result<()> {
+    pub(super) async fn sell(&mut self) -> Result<()> {
         let (admin, topic_ids) = (self.admin.clone(), self.topic_ids.clone());
         let mut trouble = Trouble::of("producer");
         loop {

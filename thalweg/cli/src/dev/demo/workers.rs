@@ -10,7 +10,7 @@ use thalweg_node::process::stdio;
 
 use super::records::{MAIL, ORDERS};
 
-pub async fn run(client: &Client) -> Infallible {
+pub(super) async fn run(client: &Client) -> Infallible {
     tokio::select! {
         biased;
         never = repeat("consumer", async || bill(client).await) => never,
@@ -57,17 +57,17 @@ async fn send_mail(client: &Client) -> Result<()> {
 }
 
 /// Prints the first error of a series.
-pub struct Trouble {
+pub(super) struct Trouble {
     name: &'static str,
     is_failing: bool,
 }
 
 impl Trouble {
-    pub fn of(name: &'static str) -> Trouble {
+    pub(super) fn of(name: &'static str) -> Trouble {
         Trouble { name, is_failing: false }
     }
 
-    pub fn note(&mut self, outcome: Result<()>) {
+    pub(super) fn note(&mut self, outcome: Result<()>) {
         if let (Err(error), false) = (&outcome, self.is_failing) {
             stdio::pass_on(&format!("warning: the demo's {} will try again: {}", self.name, stdio::one_line(error)));
         }
@@ -75,6 +75,6 @@ impl Trouble {
     }
 }
 
-pub const BILLING: &str = "billing";
-pub const MAILERS: &str = "mailers";
+pub(super) const BILLING: &str = "billing";
+pub(super) const MAILERS: &str = "mailers";
 const PAUSE: Duration = Duration::from_secs(2);

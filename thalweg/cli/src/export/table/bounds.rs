@@ -12,7 +12,7 @@ use thalweg_iceberg::manifest::{BOUND_BYTES_MAX, ColumnSummary, SUMMARIES_MAX};
 use thalweg_iceberg::properties::Properties;
 
 /// A column that the manifests describe.
-pub struct Measured {
+pub(super) struct Measured {
     pub path: ColumnPath,
     /// Among the file's leaves.
     position: usize,
@@ -31,7 +31,7 @@ enum Bound {
 }
 
 /// Follows the table's `write.metadata.metrics.*`. Columns that a property names come first, and then the others in order.
-pub fn choose(schema: TypePtr, properties: &Properties) -> Vec<Measured> {
+pub(super) fn choose(schema: TypePtr, properties: &Properties) -> Vec<Measured> {
     let usual = properties.get("write.metadata.metrics.default");
     let mut chosen = Vec::new();
     for (position, column) in SchemaDescriptor::new(schema).columns().iter().enumerate() {
@@ -54,7 +54,7 @@ pub fn choose(schema: TypePtr, properties: &Properties) -> Vec<Measured> {
 
 impl Measured {
     /// `None` if a row group lacks statistics.
-    pub fn summary(&self, groups: &[RowGroupMetaData]) -> Option<ColumnSummary> {
+    pub(super) fn summary(&self, groups: &[RowGroupMetaData]) -> Option<ColumnSummary> {
         let column = groups.first()?.column(self.position).column_descr();
         let (mut null_count, mut values, mut has_bounds) = (0, Vec::new(), self.has_bounds);
         for group in groups {

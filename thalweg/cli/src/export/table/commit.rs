@@ -12,7 +12,7 @@ use crate::export::table_columns::PROPERTY;
 /// `base` is the table that the round began with. Returns `false` if the table has changed so that the files do not fit.
 ///
 /// No file is deleted after a failure, because the catalog may still apply the commit.
-pub async fn commit(catalog: &Catalog, base: &Metadata, append: &Append) -> Result<bool, Failure> {
+pub(super) async fn commit(catalog: &Catalog, base: &Metadata, append: &Append) -> Result<bool, Failure> {
     let lost = Error::Unavailable("the catalog accepts the commit, but the table does not show it".to_owned());
     let (mut error, mut tried_on) = (lost.clone(), None);
     for attempt in 0..=ATTEMPTS {

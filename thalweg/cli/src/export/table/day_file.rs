@@ -11,20 +11,20 @@ use super::writing::Writing;
 use crate::export::parquet_rows::ParquetRows;
 
 /// A temporary file without a name.
-pub struct DayFile {
+pub(super) struct DayFile {
     pub rows: ParquetRows,
     day: Day,
 }
 
 impl DayFile {
-    pub fn new(day: Day, shared: &Writing) -> io::Result<DayFile> {
+    pub(super) fn new(day: Day, shared: &Writing) -> io::Result<DayFile> {
         let measured = shared.measured.iter().map(|column| column.path.clone());
         let rows = ParquetRows::for_table(tempfile::tempfile()?, &shared.topic.name, &shared.columns, measured)?;
         Ok(DayFile { rows, day })
     }
 
     /// Also chooses the path for its upload.
-    pub fn finish(mut self, shared: &Writing) -> io::Result<(File, DataFile)> {
+    pub(super) fn finish(mut self, shared: &Writing) -> io::Result<(File, DataFile)> {
         self.rows.flush()?;
         let groups = self.rows.row_groups();
         let record_count = groups.iter().map(RowGroupMetaData::num_rows).sum();

@@ -11,7 +11,7 @@ use crate::export::Export;
 use crate::shared::output::note;
 
 /// Refuses the group of an application or of an export to files, which would skip the exported records.
-pub async fn check_group(export: &Export, admin: &Admin, has_table: bool) -> Result<(), Failure> {
+pub(super) async fn check_group(export: &Export, admin: &Admin, has_table: bool) -> Result<(), Failure> {
     let had_members = export.refuse_members(admin).await?;
     let offsets = admin.group_offsets(export.group()).await?;
     let is_ours = |offset: &CommittedOffset| {
@@ -28,7 +28,7 @@ pub async fn check_group(export: &Export, admin: &Admin, has_table: bool) -> Res
     )))
 }
 
-pub async fn publish(topic: &Topic, group: &str, position: &TablePosition) {
+pub(super) async fn publish(topic: &Topic, group: &str, position: &TablePosition) {
     let marks = (0..).zip(&position.partitions).filter_map(|(index, mark)| Some((topic.partition(index), (*mark)?)));
     let marks = Vec::from_iter(marks);
     let offsets = marks.iter().map(|(tp, mark)| (tp, mark.next, METADATA));

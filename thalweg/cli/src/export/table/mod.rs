@@ -34,7 +34,7 @@ use crate::shared::stop::Stop;
 
 #[derive(Debug, Args)]
 #[group(conflicts_with_all = ["dir", "format", "to"])]
-pub struct TableOptions {
+pub(super) struct TableOptions {
     /// Append to this Iceberg table instead of --dir; it is created if missing
     #[arg(long, value_name = "NAMESPACE.NAME", requires = "catalog", help_heading = HEADING)]
     pub table: Option<TableName>,
@@ -72,7 +72,7 @@ pub struct TableOptions {
     keep_offsets: bool,
 }
 
-pub async fn run(export: &Export, name: &TableName) -> Result<(), Failure> {
+pub(super) async fn run(export: &Export, name: &TableName) -> Result<(), Failure> {
     let mut stop = Stop::listen()?;
     let exported = async {
         let rounds = open(export, name).await?;

@@ -9,7 +9,7 @@ use thalweg_model::{LeaderEpoch, Offset};
 
 /// Stored as JSON with each commit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TablePosition {
+pub(super) struct TablePosition {
     pub source: Source,
     /// By index. `None`: nothing is exported yet, and the partition starts wherever its log then does.
     pub partitions: Vec<Option<Mark>>,
@@ -19,7 +19,7 @@ pub struct TablePosition {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Source {
+pub(super) struct Source {
     pub cluster_id: String,
     pub topic: String,
     pub topic_id: String,
@@ -35,7 +35,7 @@ pub struct Mark {
 
 /// A partition's log, as its leader has just described it.
 #[derive(Clone, Copy, Debug)]
-pub struct Log {
+pub(super) struct Log {
     pub start: Offset,
     /// The last stable offset.
     pub end: Offset,
@@ -47,13 +47,13 @@ pub struct Log {
 
 /// What the user allows if the stored position does not fit the topic.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Consent {
+pub(super) struct Consent {
     pub reset: bool,
     pub keep_offsets: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Obstacle {
+pub(super) enum Obstacle {
     /// The records from `first` to before `end` are neither in the table nor in the log.
     Deleted { first: Offset, end: Offset },
     /// The table is ahead of the log. An open transaction or a stale leader can cause this for a while.
@@ -64,7 +64,11 @@ pub enum Obstacle {
 ///
 /// # Errors
 /// Why going on could skip or repeat records, with the way out.
-pub fn stored_marks(stored: Stored, source: &Source, consent: Consent) -> Result<Option<Vec<Option<Mark>>>, String> {
+pub(super) fn stored_marks(
+    stored: Stored,
+    source: &Source,
+    consent: Consent,
+) -> Result<Option<Vec<Option<Mark>>>, String> {
     let unless_reset = |why: &str| match consent.reset {
         true => Ok(None),
         false => {
@@ -95,13 +99,13 @@ pub fn stored_marks(stored: Stored, source: &Source, consent: Consent) -> Result
     }
 }
 
-pub fn checked_offsets(stored: Stored) -> BTreeMap<i32, i64> {
+pub(super) fn checked_offsets(stored: Stored) -> BTreeMap<i32, i64> {
     let Stored::Position(text) = stored else { return BTreeMap::new() };
     serde_json::from_str::<TablePosition>(text).map(|position| position.checked_offsets).unwrap_or_default()
 }
 
 /// Where partition `index` goes on.
-pub fn start(stored: Option<&[Option<Mark>]>, index: usize, log: &Log) -> Result<Option<Mark>, Obstacle> {
+pub(super) fn start(stored: Option<&[Option<Mark>]>, index: usize, log: &Log) -> Result<Option<Mark>, Obstacle> {
     let mark = match stored {
         None => log.from.map(Mark::at),
         // All records of an added partition are newer than the export's start.

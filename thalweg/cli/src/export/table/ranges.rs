@@ -16,14 +16,14 @@ use crate::shared::outage::SILENCE_MAX;
 
 /// Not empty.
 #[derive(Clone, Copy, Debug)]
-pub struct Range {
+pub(super) struct Range {
     pub partition: i32,
     pub start: Mark,
     /// Exclusive.
     pub end: Offset,
 }
 
-pub struct Ranges<'a> {
+pub(super) struct Ranges<'a> {
     topic: &'a Topic,
     consumer: Consumer,
     waiting: VecDeque<Range>,
@@ -33,14 +33,14 @@ pub struct Ranges<'a> {
 
 /// How far the returned sets go.
 #[derive(Debug, Default)]
-pub struct Reached {
+pub(super) struct Reached {
     pub marks: BTreeMap<i32, Mark>,
     /// The marks after which the epoch changed. The new leader may have lost records below them.
     pub crossed: Vec<(i32, Mark)>,
 }
 
 impl<'a> Ranges<'a> {
-    pub fn new(topic: &'a Topic, ranges: &[Range]) -> Result<Ranges<'a>, Failure> {
+    pub(super) fn new(topic: &'a Topic, ranges: &[Range]) -> Result<Ranges<'a>, Failure> {
         let config = ConsumerConfig {
             partition_bytes_max: FETCH_BYTES / ranges.len().clamp(2, READING_MAX) as i32,
             // A fetch beyond the end of one range must not delay the next range.
@@ -52,7 +52,7 @@ impl<'a> Ranges<'a> {
     }
 
     /// The next records, and the end of their range. The set can reach beyond it.
-    pub async fn read(&mut self) -> Result<Option<(RecordSet, Offset)>, Failure> {
+    pub(super) async fn read(&mut self) -> Result<Option<(RecordSet, Offset)>, Failure> {
         loop {
             if self.reading.len() <= READING_MAX / 2 {
                 let count = self.waiting.len().min(READING_MAX - self.reading.len());
@@ -82,7 +82,7 @@ impl<'a> Ranges<'a> {
     }
 
     /// A few records with a value.
-    pub async fn samples(mut self) -> Result<Vec<Record>, Failure> {
+    pub(super) async fn samples(mut self) -> Result<Vec<Record>, Failure> {
         while let Some((set, _)) = self.read().await? {
             let records = set.map_while(Result::ok).filter(|record| record.value.is_some());
             let records = Vec::from_iter(records.take(SAMPLES_MAX));

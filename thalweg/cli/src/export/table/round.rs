@@ -26,7 +26,7 @@ use crate::export::{Export, Format};
 use crate::shared::output::{note, print_line};
 
 /// Holds nothing about the table's content: each round reads that anew.
-pub struct Rounds<'a> {
+pub(super) struct Rounds<'a> {
     pub export: &'a Export,
     pub catalog: Catalog,
     pub topic: Topic,
@@ -40,7 +40,7 @@ pub struct Rounds<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub(super) enum Ended {
     UpToDate,
     /// The round was cut short.
     Behind,
@@ -49,7 +49,7 @@ pub enum Ended {
 }
 
 impl Rounds<'_> {
-    pub async fn run(&mut self) -> Result<Ended, Failure> {
+    pub(super) async fn run(&mut self) -> Result<Ended, Failure> {
         let table = self.table().await?;
         check_record_columns(table.metadata.schema())?;
         let with_upkeep = !self.export.table.no_upkeep;

@@ -12,10 +12,10 @@ use thalweg_wire::compression::Compression;
 use thalweg_wire::records::{RecordBatchBuilder, Records};
 
 /// Since 1970. `None` without a timestamp, and in a table without partitions.
-pub type Day = Option<i32>;
+pub(super) type Day = Option<i32>;
 
 /// Stores each record as its partition and a batch of its own.
-pub struct Spill {
+pub(super) struct Spill {
     file: File,
     file_bytes: u64,
     days: BTreeMap<Day, Runs>,
@@ -29,21 +29,21 @@ struct Runs {
 }
 
 /// Records of one day in the file.
-pub struct Run {
+pub(super) struct Run {
     position: u64,
     length: usize,
 }
 
 impl Spill {
-    pub fn new() -> io::Result<Spill> {
+    pub(super) fn new() -> io::Result<Spill> {
         Ok(Spill { file: tempfile::tempfile()?, file_bytes: 0, days: BTreeMap::new(), held_bytes: 0 })
     }
 
-    pub fn day_count(&self) -> usize {
+    pub(super) fn day_count(&self) -> usize {
         self.days.len()
     }
 
-    pub fn push(&mut self, day: Day, partition: PartitionIndex, record: &Record) -> io::Result<()> {
+    pub(super) fn push(&mut self, day: Day, partition: PartitionIndex, record: &Record) -> io::Result<()> {
         let headers =
             Vec::from_iter(record.headers.iter().map(|header| (header.key_text().into_owned(), header.value)));
         let headers = Vec::from_iter(headers.iter().map(|(key, value)| (key.as_str(), value.as_deref())));
@@ -57,12 +57,12 @@ impl Spill {
     }
 
     /// Removes the runs of each day.
-    pub fn take_days(&mut self) -> io::Result<Vec<Vec<Run>>> {
+    pub(super) fn take_days(&mut self) -> io::Result<Vec<Vec<Run>>> {
         self.store()?;
         Ok(std::mem::take(&mut self.days).into_values().map(|runs| runs.stored).collect())
     }
 
-    pub fn read(&self, run: &Run) -> io::Result<Vec<(PartitionIndex, Record)>> {
+    pub(super) fn read(&self, run: &Run) -> io::Result<Vec<(PartitionIndex, Record)>> {
         let mut bytes = vec![0; run.length];
         self.file.read_exact_at(&mut bytes, run.position)?;
         let (mut rest, mut records) = (Bytes::from(bytes), Vec::new());

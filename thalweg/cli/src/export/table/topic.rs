@@ -12,18 +12,18 @@ use super::of_client;
 use super::plan::{Log, Mark, Source};
 
 #[derive(Clone)]
-pub struct Topic {
+pub(super) struct Topic {
     pub client: Client,
     pub name: TopicName,
 }
 
 impl Topic {
-    pub fn partition(&self, index: i32) -> TopicPartition {
+    pub(super) fn partition(&self, index: i32) -> TopicPartition {
         TopicPartition::new(self.name.clone(), PartitionIndex(index))
     }
 
     /// With the number of partitions, from fresh metadata.
-    pub async fn source(&self) -> Result<(Source, i32), Failure> {
+    pub(super) async fn source(&self) -> Result<(Source, i32), Failure> {
         let found = self.client.fetch_topic(self.name.as_str(), false).await.map_err(of_client)?;
         let cluster_id = self.client.metadata().cluster_id.clone().unwrap_or_default();
         Ok((
@@ -33,7 +33,7 @@ impl Topic {
     }
 
     /// By index.
-    pub async fn logs(&self, count: i32, from: Position, marks: &[Option<Mark>]) -> Result<Vec<Log>, Failure> {
+    pub(super) async fn logs(&self, count: i32, from: Position, marks: &[Option<Mark>]) -> Result<Vec<Log>, Failure> {
         let partitions = BTreeSet::from_iter((0..count).map(|index| self.partition(index)));
         let all = |spec: OffsetSpec| BTreeMap::from_iter(partitions.iter().map(|tp| (tp.clone(), spec)));
         // In this order, neither a start nor `from` can lie beyond the end.
@@ -52,7 +52,7 @@ impl Topic {
     }
 
     /// The partitions whose logs have lost records below a mark, with the place where the loss begins (KIP-320).
-    pub async fn divergences(&self, mut marks: Vec<(i32, Mark)>) -> Result<BTreeMap<i32, Mark>, Failure> {
+    pub(super) async fn divergences(&self, mut marks: Vec<(i32, Mark)>) -> Result<BTreeMap<i32, Mark>, Failure> {
         marks.retain(|(_, mark)| mark.epoch.0 >= 0);
         let mut found = BTreeMap::new();
         while !marks.is_empty() {

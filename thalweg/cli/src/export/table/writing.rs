@@ -28,7 +28,7 @@ use crate::export::schemas::Schemas;
 use crate::export::table_columns::TableColumns;
 
 /// What the workers of a round share.
-pub struct Writing {
+pub(super) struct Writing {
     pub topic: Topic,
     pub resolver: Option<Arc<Resolver>>,
     pub columns: TableColumns,
@@ -40,7 +40,7 @@ pub struct Writing {
 }
 
 #[derive(Default)]
-pub struct Written {
+pub(super) struct Written {
     pub files: Vec<DataFile>,
     pub reached: Reached,
 }
@@ -74,7 +74,7 @@ type Rows<'a> = dyn Iterator<Item = Result<Row, Failure>> + Send + 'a;
 
 impl Writing {
     /// Stops before the ends of the ranges if the round has grown large.
-    pub async fn write(self: &Arc<Writing>, ranges: &[Range], parallel: usize) -> Result<Written, Failure> {
+    pub(super) async fn write(self: &Arc<Writing>, ranges: &[Range], parallel: usize) -> Result<Written, Failure> {
         // Each worker makes its own files, so a small round gets one.
         let offset_count: u64 = ranges.iter().map(|range| range.end.since(range.start.next).unsigned_abs()).sum();
         let count = parallel.min(ranges.len()).min(offset_count.div_ceil(WORKER_OFFSETS_MIN) as usize);

@@ -10,7 +10,7 @@ use thalweg_schema::columns::stored::{Form, Slot, Target};
 use crate::export::parquet_columns::{PLAIN_LEAVES, decimal};
 
 /// The fields of a struct, oldest first. `None` if it is invalid.
-pub fn read_fields(kind: &Value) -> Option<Vec<Slot>> {
+pub(super) fn read_fields(kind: &Value) -> Option<Vec<Slot>> {
     let fields = kind["fields"].as_array()?.iter();
     let mut slots: Vec<Slot> =
         fields.map(|field| read(field["name"].as_str()?, &field["id"], &field["type"])).collect::<Option<_>>()?;
@@ -48,7 +48,7 @@ fn read_leaf(kind: &Value) -> Option<Leaf> {
 ///
 /// # Errors
 /// The path of a required field other than those in `never_null`.
-pub fn write_fields(kind: &mut Value, slots: &[Slot], never_null: &[&str]) -> Result<(), String> {
+pub(super) fn write_fields(kind: &mut Value, slots: &[Slot], never_null: &[&str]) -> Result<(), String> {
     let fields = kind["fields"].as_array_mut().expect("the struct was read or just made");
     let required = fields.iter().filter(|field| field["required"] == true);
     if let Some(name) = required.filter_map(|field| field["name"].as_str()).find(|name| !never_null.contains(name)) {
@@ -100,7 +100,7 @@ fn write_content(kind: &mut Value, new: Value, content: &Slot) -> Result<(), Str
     if kind[&required] == true { Err(content.name.clone()) } else { write(&mut kind[&content.name], content) }
 }
 
-pub fn type_name(leaf: Leaf) -> String {
+pub(super) fn type_name(leaf: Leaf) -> String {
     let name = match leaf {
         Leaf::Bool => "boolean",
         Leaf::Int32 => "int",

@@ -19,7 +19,7 @@ use super::layouts::{Continued, LEGEND_KEY, Legend};
 use super::parquet_columns::file_schema;
 
 /// From the table's metadata.
-pub struct TableSchema<'a> {
+pub(super) struct TableSchema<'a> {
     /// The current one.
     pub schema: &'a Value,
     pub last_column_id: i32,
@@ -28,7 +28,7 @@ pub struct TableSchema<'a> {
 }
 
 /// Files with these columns must be committed together with `next_schema` and `property`.
-pub struct TableColumns {
+pub(super) struct TableColumns {
     /// `None` if the schema stays. It still has the id of the current one.
     pub next_schema: Option<Value>,
     pub last_column_id: i32,
@@ -41,7 +41,7 @@ pub struct TableColumns {
 }
 
 /// Lacks keys and values, because a catalog renumbers the columns of a new table and [`PROPERTY`] names them by id.
-pub fn first_schema() -> Value {
+pub(super) fn first_schema() -> Value {
     let field = |id: i32, name: &str, kind: Value| json!({ "id": id, "name": name, "required": false, "type": kind });
     let header = [field(7, "key", "string".into()), field(8, "value", "binary".into())];
     let header = json!({ "type": "struct", "fields": header });
@@ -56,7 +56,7 @@ pub fn first_schema() -> Value {
 }
 
 /// `property` is the value of [`PROPERTY`].
-pub fn legend(property: Option<&str>) -> Result<Legend, Failure> {
+pub(super) fn legend(property: Option<&str>) -> Result<Legend, Failure> {
     Legend::parse(property).map_err(|why| {
         Failure::failed(format!("{why}; restore that property of the table, or remove it to match the columns by name"))
     })
@@ -67,7 +67,7 @@ impl TableColumns {
     ///
     /// # Errors
     /// The table has a column that conflicts with those of the export.
-    pub fn new(table: &TableSchema<'_>, subjects: Option<&Subjects>) -> Result<TableColumns, Failure> {
+    pub(super) fn new(table: &TableSchema<'_>, subjects: Option<&Subjects>) -> Result<TableColumns, Failure> {
         let invalid = || Failure::failed("the catalog sent an invalid schema");
         let mut stored = json::read_fields(table.schema).ok_or_else(invalid)?;
         let legend = legend(table.property)?;
@@ -111,7 +111,7 @@ impl TableColumns {
 }
 
 /// Refuses a table that lacks a column of [`first_schema`].
-pub fn check_record_columns(schema: &Value) -> Result<(), Failure> {
+pub(super) fn check_record_columns(schema: &Value) -> Result<(), Failure> {
     record_columns(&json::read_fields(schema).unwrap_or_default()).map(drop)
 }
 
@@ -197,6 +197,6 @@ fn conflict(what: &str) -> Failure {
 }
 
 /// The table property that tells which field each column holds.
-pub const PROPERTY: &str = LEGEND_KEY;
+pub(super) const PROPERTY: &str = LEGEND_KEY;
 /// Iceberg reserves the ids above.
 const FIELD_ID_MAX: i32 = i32::MAX - 200;

@@ -13,7 +13,7 @@ use crate::kafka_scripts::print_line;
 use crate::shared::output::note;
 use crate::topic::console::java_double;
 
-pub async fn describe(admin: &Admin, entities: &[Entity]) -> Result<(), Failure> {
+pub(super) async fn describe(admin: &Admin, entities: &[Entity]) -> Result<(), Failure> {
     // A quota has a part for exactly the kinds that were asked for.
     let is_wanted = |kind: Kind, part: &Option<EntityName>| match entities.iter().find(|(asked, _)| *asked == kind) {
         Some((_, name)) => part.is_some() && (name.is_none() || name == part),
@@ -48,7 +48,7 @@ pub async fn describe(admin: &Admin, entities: &[Entity]) -> Result<(), Failure>
     Ok(())
 }
 
-pub async fn alter(admin: &Admin, entities: &[Entity], changes: &[ConfigChange]) -> Result<(), Failure> {
+pub(super) async fn alter(admin: &Admin, entities: &[Entity], changes: &[ConfigChange]) -> Result<(), Failure> {
     let (mut limits, mut passwords) = (Vec::new(), Vec::new());
     for change in changes {
         let (key, value) = key_and_value(change);

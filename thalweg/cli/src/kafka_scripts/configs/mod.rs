@@ -18,7 +18,7 @@ use super::target::Target;
 /// Describes or changes the settings of topics, brokers, groups, users and clients
 #[derive(Args)]
 #[command(group(ArgGroup::new("action").required(true)), group(ArgGroup::new("changes").multiple(true)))]
-pub struct Configs {
+pub(super) struct Configs {
     #[command(flatten)]
     target: Target,
     #[arg(long, group = "action", conflicts_with = "changes")]
@@ -81,7 +81,7 @@ type Entity = (Kind, Option<EntityName>);
 
 impl Configs {
     /// `matches` has the order of the flags, which pairs names with types.
-    pub async fn run(self, matches: &ArgMatches) -> Result<(), Failure> {
+    pub(super) async fn run(self, matches: &ArgMatches) -> Result<(), Failure> {
         let (entities, changes) = (self.entities(matches)?, self.changes()?);
         if self.alter && entities.iter().any(|(_, name)| name.is_none()) {
             return Err(Failure::usage("--alter needs --entity-name or --entity-default for each --entity-type"));

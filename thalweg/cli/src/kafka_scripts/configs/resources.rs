@@ -17,7 +17,7 @@ use crate::kafka_scripts::print_line;
 use crate::shared::configs::warn_of_ignored_changes;
 use crate::shared::output::{note, with_notes};
 
-pub async fn describe(client: &Client, entity: &Entity, shows_all: bool) -> Result<(), Failure> {
+pub(super) async fn describe(client: &Client, entity: &Entity, shows_all: bool) -> Result<(), Failure> {
     for resource in resources(client, entity).await? {
         let entries = match client.admin().describe_configs_with_synonyms(&resource).await {
             Err(error) if entity.1.is_none() && is_deleted(&error) => continue,
@@ -53,7 +53,7 @@ pub async fn describe(client: &Client, entity: &Entity, shows_all: bool) -> Resu
 }
 
 /// Unlike `thalweg cluster config set`, it only warns of a key that Thalweg does not need, so that a script for Kafka goes on.
-pub async fn alter(client: &Client, entity: &Entity, changes: &[ConfigChange]) -> Result<(), Failure> {
+pub(super) async fn alter(client: &Client, entity: &Entity, changes: &[ConfigChange]) -> Result<(), Failure> {
     let admin = client.admin();
     for resource in resources(client, entity).await? {
         match &resource {

@@ -15,7 +15,7 @@ use crate::kafka_scripts::print_line;
 use crate::kafka_scripts::table::{self, cell};
 use crate::shared::output::note;
 
-pub fn note_state(group: &GroupDescription) {
+pub(super) fn note_state(group: &GroupDescription) {
     let id = printable(&group.group_id);
     match group.state.as_str() {
         "Stable" => {}
@@ -24,7 +24,7 @@ pub fn note_state(group: &GroupDescription) {
     }
 }
 
-pub async fn offsets(client: &Client, group: &GroupDescription, is_verbose: bool) -> Result<(), Failure> {
+pub(super) async fn offsets(client: &Client, group: &GroupDescription, is_verbose: bool) -> Result<(), Failure> {
     let committed = client.admin().group_offsets(&group.group_id).await?;
     let mut readers: BTreeMap<TopicPartition, &GroupMember> = BTreeMap::new();
     for member in &group.members {
@@ -65,7 +65,7 @@ pub async fn offsets(client: &Client, group: &GroupDescription, is_verbose: bool
     if partitions.is_empty() { Ok(()) } else { print(&columns, &Vec::from_iter(rows)) }
 }
 
-pub fn members(group: &GroupDetails, is_verbose: bool) -> Result<(), Failure> {
+pub(super) fn members(group: &GroupDetails, is_verbose: bool) -> Result<(), Failure> {
     let GroupDescription { group_id, members, .. } = &group.description;
     let has_instances = members.iter().any(|member| member.group_instance_id.is_some());
     let mut columns = vec![("GROUP", 15), ("CONSUMER-ID", 15)];
@@ -91,7 +91,7 @@ pub fn members(group: &GroupDetails, is_verbose: bool) -> Result<(), Failure> {
     print(&columns, &Vec::from_iter(rows))
 }
 
-pub fn state(client: &Client, group: &GroupDescription) -> Result<(), Failure> {
+pub(super) fn state(client: &Client, group: &GroupDescription) -> Result<(), Failure> {
     let address = cell(client.metadata().brokers.get(&group.coordinator).map(|broker| broker.address()));
     let row = vec![
         group.group_id.clone(),

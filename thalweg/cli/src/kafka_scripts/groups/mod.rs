@@ -20,7 +20,7 @@ use super::{print_line, table};
 /// Lists, describes or deletes consumer groups, and resets or deletes their offsets
 #[derive(Args)]
 #[command(group(ArgGroup::new("action").required(true)), group(ArgGroup::new("which")), group(ArgGroup::new("scope")))]
-pub struct Groups {
+pub(super) struct Groups {
     #[command(flatten)]
     target: Target,
     /// How long to wait for a broker
@@ -68,7 +68,7 @@ pub struct Groups {
 }
 
 impl Groups {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self) -> Result<(), Failure> {
         if self.describe && self.state.as_ref().is_some_and(|states| !states.is_empty()) {
             return Err(Failure::usage("--state takes a value only with --list"));
         }

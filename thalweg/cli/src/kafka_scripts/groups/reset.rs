@@ -18,7 +18,7 @@ use crate::shared::output::{note, with_notes};
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("position")))]
-pub struct Reset {
+pub(super) struct Reset {
     #[arg(long, group = "position")]
     to_earliest: bool,
     #[arg(long, group = "position")]
@@ -50,7 +50,7 @@ pub struct Reset {
 
 impl Reset {
     /// Returns the rows for [`Reset::print`]. `group` is `None` if it is new, and `topics` is empty for all with an offset.
-    pub async fn run(
+    pub(super) async fn run(
         &self,
         client: &Client,
         id: &str,
@@ -81,7 +81,7 @@ impl Reset {
     }
 
     /// The CSV has a column for the group unless exactly one was named.
-    pub fn print(&self, rows: &[Vec<String>], is_one_group: bool) -> Result<(), Failure> {
+    pub(super) fn print(&self, rows: &[Vec<String>], is_one_group: bool) -> Result<(), Failure> {
         if !self.export {
             let columns = [("GROUP", 15), ("TOPIC", 15), ("PARTITION", 10), ("NEW-OFFSET", 0)];
             return print_line(&format!("\n{}", table::render(&columns, rows, " ")));

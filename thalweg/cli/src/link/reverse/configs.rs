@@ -9,17 +9,17 @@ use thalweg_model::collect::CollectTree;
 use thalweg_model::topic_config::protection;
 
 /// A topic's effective values in one cluster.
-pub type Values = BTreeMap<String, ConfigValue>;
+pub(super) type Values = BTreeMap<String, ConfigValue>;
 
 #[derive(Default)]
-pub struct Comparison {
+pub(super) struct Comparison {
     /// The source's values of the keys that stay as they are here.
     pub kept: BTreeMap<String, Option<ConfigValue>>,
     pub differences: Vec<Difference>,
 }
 
 #[derive(Clone, Deserialize, Serialize)]
-pub struct Difference {
+pub(super) struct Difference {
     pub key: String,
     pub value: Option<String>,
     pub source_value: Option<String>,
@@ -29,7 +29,7 @@ pub struct Difference {
 
 /// Only the keys that the source has `changed` since its promotion follow, because the others were set for a standby. If those keys
 /// are not known, each value follows that cannot delete more records.
-pub fn compare(here: &Values, source: &Values, changed: Option<&[String]>) -> Comparison {
+pub(super) fn compare(here: &Values, source: &Values, changed: Option<&[String]>) -> Comparison {
     let set_at_source = source.iter().filter(|(_, one)| one.is_own).map(|(key, _)| key);
     let keys: BTreeSet<&String> = here.keys().chain(set_at_source).filter(|key| !stays_local(key)).collect_tree();
     let mut comparison = Comparison::default();
@@ -61,7 +61,7 @@ fn may_delete_more(key: &str, here: Option<&str>, source: Option<&str>) -> bool 
 }
 
 impl Difference {
-    pub fn line(&self) -> String {
+    pub(super) fn line(&self) -> String {
         let [here, source] = [&self.value, &self.source_value].map(|value| value.as_deref().unwrap_or("unset"));
         match self.is_kept {
             true => format!("{} stays {here}; the source has {source}", self.key),

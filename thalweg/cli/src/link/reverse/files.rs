@@ -14,10 +14,10 @@ use thalweg_world::whole_file::{self, Access};
 use super::report::TopicReport;
 
 /// Of one topic in one failback.
-pub struct Folder(PathBuf);
+pub(super) struct Folder(PathBuf);
 
 /// Without a folder, it only counts.
-pub struct RecordFile<'a> {
+pub(super) struct RecordFile<'a> {
     folder: Option<&'a Folder>,
     topic: &'a str,
     partition: i32,
@@ -27,16 +27,16 @@ pub struct RecordFile<'a> {
 }
 
 impl Folder {
-    pub fn at(path: PathBuf) -> Folder {
+    pub(super) fn at(path: PathBuf) -> Folder {
         Folder(path)
     }
 
     /// Each further failback of one link has a folder of its own. No topic's name has an '@'.
-    pub fn of_topic(dir: &Path, name: &str, reversal_count: u32) -> Folder {
+    pub(super) fn of_topic(dir: &Path, name: &str, reversal_count: u32) -> Folder {
         Folder(dir.join(if reversal_count == 0 { name.to_owned() } else { format!("{name}@{reversal_count}") }))
     }
 
-    pub fn store_report(&self, report: &TopicReport) -> Result<(), Failure> {
+    pub(super) fn store_report(&self, report: &TopicReport) -> Result<(), Failure> {
         let store = || -> io::Result<()> {
             create_dir_durable(&self.0)?;
             // A killed run leaves its unfinished files.
@@ -51,11 +51,11 @@ impl Folder {
     }
 
     /// Of an earlier run.
-    pub fn report(&self) -> Option<TopicReport> {
+    pub(super) fn report(&self) -> Option<TopicReport> {
         serde_json::from_slice(&fs::read(self.0.join(REPORT)).ok()?).ok()
     }
 
-    pub fn check_writable(&self) -> Result<(), Failure> {
+    pub(super) fn check_writable(&self) -> Result<(), Failure> {
         self.new_file().map(drop).map_err(|error| self.failure(&error))
     }
 
@@ -71,11 +71,11 @@ impl Folder {
 }
 
 impl<'a> RecordFile<'a> {
-    pub fn new(folder: Option<&'a Folder>, topic: &'a str, partition: i32) -> RecordFile<'a> {
+    pub(super) fn new(folder: Option<&'a Folder>, topic: &'a str, partition: i32) -> RecordFile<'a> {
         RecordFile { folder, topic, partition, count: 0, open: None }
     }
 
-    pub fn push(&mut self, record: &Record) -> Result<(), Failure> {
+    pub(super) fn push(&mut self, record: &Record) -> Result<(), Failure> {
         self.count += 1;
         let Some(folder) = self.folder else { return Ok(()) };
         let (offset, failure) = (record.offset.0, |error| folder.failure(&error));
@@ -98,7 +98,7 @@ impl<'a> RecordFile<'a> {
     }
 
     /// Returns the count, and the path if there is a file. Other records than an earlier file has get another name.
-    pub fn finish(self, kind: &str) -> Result<(u64, Option<PathBuf>), Failure> {
+    pub(super) fn finish(self, kind: &str) -> Result<(u64, Option<PathBuf>), Failure> {
         let (Some(folder), Some((out, first, last))) = (self.folder, self.open) else { return Ok((self.count, None)) };
         let stem = format!("{}-{first}-{last}-{}", self.partition, self.count);
         let store = || -> io::Result<PathBuf> {

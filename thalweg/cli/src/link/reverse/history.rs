@@ -26,14 +26,14 @@ pub(super) trait Log {
 
 /// Its CRC is verified.
 #[derive(Clone)]
-pub struct Batch {
+pub(super) struct Batch {
     pub header: BatchHeader,
     pub bytes: Bytes,
 }
 
 /// The result of a comparison. All ends are exclusive.
 #[derive(Debug)]
-pub struct Fork {
+pub(super) struct Fork {
     /// Of the last equal batch before the first difference. Without one, the local log's start or an earlier fork.
     pub common_end: Offset,
     /// Of the part that stays; zero for a fresh copy.
@@ -44,7 +44,7 @@ pub struct Fork {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub(super) enum Verdict {
     /// It is committed here, and the source never had it or has aborted it.
     Lost,
     /// The source has removed its offset, or its transaction has no end.

@@ -18,7 +18,7 @@ use thalweg_wire::messages::fetch::{FetchPartition, FetchTopic};
 use super::history::{Batch, Log};
 
 /// One of the two clusters.
-pub struct Site {
+pub(super) struct Site {
     pub client: Client,
     /// For messages.
     place: &'static str,
@@ -27,13 +27,13 @@ pub struct Site {
 }
 
 /// A topic, and the offsets that each of its partitions had in the leader epochs of `topic`.
-pub struct Extent {
+pub(super) struct Extent {
     pub topic: TopicInfo,
     pub offsets: Vec<Range<Offset>>,
 }
 
 /// One partition, up to the end that its [`Extent`] has.
-pub struct RemoteLog<'a> {
+pub(super) struct RemoteLog<'a> {
     site: &'a mut Site,
     topic: &'a mut TopicInfo,
     index: i32,
@@ -43,13 +43,13 @@ pub struct RemoteLog<'a> {
 }
 
 impl Site {
-    pub fn new(client: Client, place: &'static str) -> Site {
+    pub(super) fn new(client: Client, place: &'static str) -> Site {
         let brokers = LinkSource::new(&client, client.metadata().cluster_id.as_deref().unwrap_or_default());
         Site { client, place, brokers, connections: BTreeMap::new() }
     }
 
     /// Fails if the topic is no longer the one in `known`.
-    pub async fn extent(&self, known: &TopicInfo) -> Result<Extent, Failure> {
+    pub(super) async fn extent(&self, known: &TopicInfo) -> Result<Extent, Failure> {
         let (deadline, name) = (Instant::now() + PATIENCE, &known.name);
         loop {
             let topic = self.client.fetch_topic(name, false).await?;
@@ -71,7 +71,7 @@ impl Site {
         }
     }
 
-    pub fn log<'a>(&'a mut self, extent: &'a mut Extent, index: i32) -> Result<RemoteLog<'a>, Failure> {
+    pub(super) fn log<'a>(&'a mut self, extent: &'a mut Extent, index: i32) -> Result<RemoteLog<'a>, Failure> {
         let offsets = usize::try_from(index).ok().and_then(|index| extent.offsets.get(index)).cloned();
         let offsets = offsets
             .ok_or_else(|| Failure::failed(format!("partition {index} does not exist {}; add it there", self.place)))?;

@@ -29,7 +29,7 @@ use crate::shared::output::{Output, note};
 
 #[derive(Debug, Args)]
 #[command(mut_arg("command_config", local_config))]
-pub struct Reverse {
+pub(crate) struct Reverse {
     /// This cluster's link from the other one; a new link also needs --from and --topics
     name: String,
     #[command(flatten)]
@@ -53,7 +53,7 @@ pub struct Reverse {
 }
 
 impl Reverse {
-    pub async fn run(mut self) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self) -> Result<(), Failure> {
         self.settings.default_to_file();
         let (name, login, local) = (&self.name, self.settings.login()?, self.connection.open().await?);
         let links = survey::links(&local, &local.fetch_brokers().await?).await?;

@@ -11,7 +11,7 @@ use crate::link::status::{print_findings, print_section};
 use crate::shared::output::{Format, Table, print_line, print_report};
 
 #[derive(Default, Serialize)]
-pub struct Report {
+pub(super) struct Report {
     pub link: String,
     pub dry_run: bool,
     pub source_cluster_id: String,
@@ -36,7 +36,7 @@ pub struct Report {
 }
 
 #[derive(Default, Deserialize, Serialize)]
-pub struct TopicReport {
+pub(super) struct TopicReport {
     pub name: String,
     /// Why the topic is not reversed.
     pub refusal: Option<String>,
@@ -50,7 +50,7 @@ pub struct TopicReport {
 
 /// All ends are exclusive.
 #[derive(Deserialize, Serialize)]
-pub struct PartitionReport {
+pub(super) struct PartitionReport {
     pub partition: i32,
     /// Of the local log before the failback.
     pub end_offset: i64,
@@ -65,13 +65,13 @@ pub struct PartitionReport {
 }
 
 #[derive(Deserialize, Serialize)]
-pub struct GroupReport {
+pub(super) struct GroupReport {
     pub group: String,
     pub offset: i64,
 }
 
 impl Report {
-    pub fn print(&mut self, format: Format) -> Result<(), Failure> {
+    pub(super) fn print(&mut self, format: Format) -> Result<(), Failure> {
         self.topics.sort_by(|one, other| one.name.cmp(&other.name));
         let partitions = || self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)));
         self.set_aside_count = partitions().map(|(_, one)| one.set_aside_count).sum();
@@ -133,7 +133,7 @@ impl Report {
         print_findings(&self.missing, &self.warnings)
     }
 
-    pub fn check_refusals(&self) -> Result<(), Failure> {
+    pub(super) fn check_refusals(&self) -> Result<(), Failure> {
         let refusal =
             |topic: &TopicReport| Some(format!("{} is not reversed: {}", topic.name, topic.refusal.as_ref()?));
         let refusals: Vec<String> = self.topics.iter().filter_map(refusal).collect();

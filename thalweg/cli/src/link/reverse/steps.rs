@@ -20,7 +20,7 @@ use super::report::{GroupReport, PartitionReport, TopicReport};
 use super::survey::{GroupOffsets, Subject, Survey, offsets};
 use crate::shared::output::note;
 
-pub struct Failback {
+pub(super) struct Failback {
     pub link: String,
     pub local: Site,
     pub source: Site,
@@ -28,7 +28,7 @@ pub struct Failback {
 
 impl Failback {
     /// After a crash, the applications' memberships and transactions first have to time out.
-    pub async fn hold(&self, survey: &Survey) -> Result<(), Failure> {
+    pub(super) async fn hold(&self, survey: &Survey) -> Result<(), Failure> {
         let at_source = offsets(&self.source.client).await?;
         let names = survey.pending.iter().map(|subject| &subject.local.name).chain(&survey.source_only);
         let partitions = names.filter_map(|name| at_source.get(name)).flatten();
@@ -80,7 +80,7 @@ impl Failback {
     }
 
     /// Until its next round, the supervisor has not followed the source's ACLs, and may take the topics for conflicts.
-    pub async fn wait_for_supervisor(&self, survey: &Survey) {
+    pub(super) async fn wait_for_supervisor(&self, survey: &Survey) {
         let held: BTreeSet<&str> = survey.pending.iter().map(|subject| subject.local.name.as_str()).collect_tree();
         let deadline = Instant::now() + SUPERVISOR_WAIT;
         while Instant::now() < deadline
@@ -94,7 +94,12 @@ impl Failback {
     }
 
     /// Writes the records that the source lacks, if there is a `folder`. A failure becomes the topic's refusal.
-    pub async fn compare(&mut self, subject: &Subject, groups: &GroupOffsets, folder: Option<&Folder>) -> TopicReport {
+    pub(super) async fn compare(
+        &mut self,
+        subject: &Subject,
+        groups: &GroupOffsets,
+        folder: Option<&Folder>,
+    ) -> TopicReport {
         let (name, settings) = (subject.local.name.clone(), subject.configs.differences.clone());
         let mut report = TopicReport { name, settings, is_deleted: subject.source.is_none(), ..TopicReport::default() };
         let compared = self.compare_partitions(subject, groups, folder, &mut report).await;
@@ -161,7 +166,7 @@ impl Failback {
     /// Truncates the topic, or deletes it if the source has.
     ///
     /// Removes no record that `report` has not covered: the ends are read again, in epochs that the coordinator checks.
-    pub async fn rewind(&self, subject: &Subject, report: &TopicReport) -> Result<(), Failure> {
+    pub(super) async fn rewind(&self, subject: &Subject, report: &TopicReport) -> Result<(), Failure> {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let now = self.local.extent(&subject.local).await?;

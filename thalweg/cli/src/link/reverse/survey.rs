@@ -17,7 +17,7 @@ use crate::shared::patterns::{matcher, matcher_in};
 
 /// The topics that match a link's patterns.
 #[derive(Default)]
-pub struct Survey {
+pub(super) struct Survey {
     pub pending: Vec<Subject>,
     /// The link copies them already.
     pub done: Vec<LinkedTopic>,
@@ -41,7 +41,7 @@ pub struct Survey {
 }
 
 /// A topic to reverse, or to delete as the source has.
-pub struct Subject {
+pub(super) struct Subject {
     pub local: TopicInfo,
     /// `None` if the source has deleted its promoted copy. It may have another topic of that name.
     pub source: Option<TopicInfo>,
@@ -54,10 +54,10 @@ pub struct Subject {
 }
 
 /// By topic, partition and group.
-pub type GroupOffsets = BTreeMap<String, BTreeMap<i32, BTreeMap<String, Option<i64>>>>;
+pub(super) type GroupOffsets = BTreeMap<String, BTreeMap<i32, BTreeMap<String, Option<i64>>>>;
 
 impl Survey {
-    pub async fn take(local: &Client, source: &Client, link: &LinkSummary) -> Result<Survey, Failure> {
+    pub(super) async fn take(local: &Client, source: &Client, link: &LinkSummary) -> Result<Survey, Failure> {
         let (here, there) = (local.fetch_all_metadata().await?, source.fetch_all_metadata().await?);
         if there.cluster_id.as_ref() != Some(&link.source_cluster_id) {
             return Err(Failure::failed(format!(
@@ -156,12 +156,12 @@ impl Survey {
     }
 
     /// Whether this cluster has yet to follow a promotion of the source.
-    pub fn has_work(&self) -> bool {
+    pub(super) fn has_work(&self) -> bool {
         !self.pending.is_empty() || self.is_emptied
     }
 
     /// The way out if the plan removes items that the source may lack only because its link could not read them.
-    pub fn doubt_about_removals(&self, plan: &LinkPlan) -> Option<String> {
+    pub(super) fn doubt_about_removals(&self, plan: &LinkPlan) -> Option<String> {
         let (items, flag) = if self.may_lack_acls && !plan.removed_acls.is_empty() {
             ("ACLs", "--acls=false")
         } else if self.may_lack_quotas && plan.removes_quotas {
@@ -193,7 +193,7 @@ impl Survey {
     }
 
     /// Equal records do not show which cluster took over, and equal names do not show that either did.
-    pub fn check_successor(&self) -> Result<(), Failure> {
+    pub(super) fn check_successor(&self) -> Result<(), Failure> {
         let Some(first) = self.unproven.first() else { return Ok(()) };
         Err(Failure::failed(format!(
             "the source shows no promotion from this cluster for {} topic(s), such as {first}, so its records may be \
@@ -204,7 +204,7 @@ impl Survey {
     }
 
     /// The source's log starts would undo a longer retention that stays here.
-    pub fn check_trims(&self, settings: &LinkSettings) -> Result<(), Failure> {
+    pub(super) fn check_trims(&self, settings: &LinkSettings) -> Result<(), Failure> {
         let keeps_retention = |subject: &&Subject| {
             subject.configs.differences.iter().any(|one| one.is_kept && one.key.starts_with("retention."))
         };
@@ -232,12 +232,12 @@ impl Survey {
     }
 }
 
-pub async fn links(client: &Client, cluster: &Metadata) -> Result<Vec<LinkStatus>, Failure> {
+pub(super) async fn links(client: &Client, cluster: &Metadata) -> Result<Vec<LinkStatus>, Failure> {
     LinkStatus::fetch_from(&client.admin(), cluster, "", &mut Notes::new()).await
 }
 
 /// Of all groups that the login may describe.
-pub async fn offsets(client: &Client) -> Result<GroupOffsets, Failure> {
+pub(super) async fn offsets(client: &Client) -> Result<GroupOffsets, Failure> {
     let mut all = GroupOffsets::new();
     for (group, offsets) in group_offsets(client, &client.admin().groups().await?).await {
         let offsets = match offsets {

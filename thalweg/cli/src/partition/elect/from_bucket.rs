@@ -82,7 +82,7 @@ fn choose(
 
 impl Revival {
     /// If an old replica returns in between, it leads, the election is refused, and the move copies its records.
-    pub async fn carry_out(&self, admin: &Admin) -> Result<(), Failure> {
+    pub(super) async fn carry_out(&self, admin: &Admin) -> Result<(), Failure> {
         let (tp, leader) = (&self.tp, NodeId(self.live[0]));
         let moves = BTreeMap::from([(tp.clone(), Some(self.replicas().map(NodeId).collect()))]);
         admin.reassign(&moves).await?.into_values().collect::<Result<(), _>>()?;
@@ -96,7 +96,7 @@ impl Revival {
         self.live.iter().chain(&self.down).copied().take(self.down.len())
     }
 
-    pub fn to_json(&self) -> Value {
+    pub(super) fn to_json(&self) -> Value {
         json!({
             "topic": self.tp.topic.as_str(),
             "partition": self.tp.partition.0,
@@ -109,7 +109,7 @@ impl Revival {
         })
     }
 
-    pub fn print(&self) -> Result<(), Failure> {
+    pub(super) fn print(&self) -> Result<(), Failure> {
         let (tp, end) = (&self.tp, self.uploaded_end_offset);
         print_line(&format!(
             "{tp}: restore from the bucket onto brokers {}, and elect broker {}\n\

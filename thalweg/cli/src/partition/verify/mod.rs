@@ -24,7 +24,7 @@ use crate::shared::suggest;
 
 #[derive(Debug, Args)]
 #[command(after_help = "A replica that is down or out of sync gets --timeout to return.")]
-pub struct Verify {
+pub(crate) struct Verify {
     /// `topic` or `topic:0,3`; by default every partition
     #[arg(value_name = "TOPIC[:PARTITIONS]")]
     selections: Vec<Selection>,
@@ -53,7 +53,7 @@ enum Problem {
 }
 
 impl Verify {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let admin = client.admin();
         let selected = if self.selections.is_empty() { None } else { Some(existing(&admin, &self.selections).await?) };

@@ -27,7 +27,7 @@ use crate::shared::suggest;
 
 /// Options of every verb that talks to the coordinators.
 #[derive(Debug, Args)]
-pub struct Connect {
+pub(crate) struct Connect {
     /// Coordinator addresses, comma-separated host:port [default: discovered through a broker]
     #[arg(long, env = "THALWEG_COORDINATORS", value_delimiter = ',', value_name = "ADDRESSES")]
     pub coordinators: Vec<String>,
@@ -41,7 +41,7 @@ pub struct Connect {
 
 /// The addresses to try, in order, and their source.
 #[derive(Debug)]
-pub struct Coordinators {
+pub(crate) struct Coordinators {
     addresses: Vec<String>,
     source: Source,
     tls: Option<Arc<NodeTls>>,
@@ -69,7 +69,7 @@ impl Connect {
     ///
     /// # Errors
     /// No broker answers, or it knows of no coordinators.
-    pub async fn find(&self) -> Result<Coordinators, Failure> {
+    pub(crate) async fn find(&self) -> Result<Coordinators, Failure> {
         if password_in_address(&self.coordinators.join(",")).is_some() {
             return Err(Failure::usage("--coordinators takes HOST:PORT, without a user or a password"));
         }
@@ -120,7 +120,7 @@ impl Connect {
         given.map(|(name, value)| format!(" --{name} {}", shell_word(&value))).collect()
     }
 
-    pub fn admin_tls(&self) -> Result<Option<Arc<NodeTls>>, Failure> {
+    pub(crate) fn admin_tls(&self) -> Result<Option<Arc<NodeTls>>, Failure> {
         let tls = match &self.identity_dir {
             Some(dir) => identity::admin_tls(dir).map(Some),
             None => self.connection.certificate()?.map_or(Ok(None), |(ca, files)| identity::tls_if_admin(&ca, &files)),
@@ -130,16 +130,16 @@ impl Connect {
 }
 
 impl Coordinators {
-    pub fn tls(&self) -> Option<&Arc<NodeTls>> {
+    pub(crate) fn tls(&self) -> Option<&Arc<NodeTls>> {
         self.tls.as_ref()
     }
 
-    pub fn addresses(&self) -> &[String] {
+    pub(crate) fn addresses(&self) -> &[String] {
         &self.addresses
     }
 
     /// The coordinator at `address`, with the same identity. Its calls wait for no election.
-    pub fn only(&self, address: &str) -> Coordinators {
+    pub(crate) fn only(&self, address: &str) -> Coordinators {
         Coordinators {
             addresses: vec![address.to_owned()],
             source: Source::Named,
@@ -150,7 +150,7 @@ impl Coordinators {
 
     /// Asks `address` first.
     #[must_use]
-    pub fn preferring(mut self, address: Option<&str>) -> Coordinators {
+    pub(crate) fn preferring(mut self, address: Option<&str>) -> Coordinators {
         self.addresses.extend(address.map(str::to_owned));
         self.addresses.sort_by_key(|known| Some(known.as_str()) != address);
         self
@@ -161,7 +161,7 @@ impl Coordinators {
     ///
     /// # Errors
     /// No leader answers; the message has each coordinator's error. The leader's version does not know the call.
-    pub async fn call<T, Fut>(&self, call: impl Fn(Channel) -> Fut) -> Result<T, Failure>
+    pub(crate) async fn call<T, Fut>(&self, call: impl Fn(Channel) -> Fut) -> Result<T, Failure>
     where
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
@@ -315,14 +315,14 @@ fn root_cause(status: &Status) -> String {
 
 /// # Errors
 /// The response carries an error.
-pub fn check_error(error: Option<KafkaError>) -> Result<(), Failure> {
+pub(crate) fn check_error(error: Option<KafkaError>) -> Result<(), Failure> {
     match error {
         Some(error) if error.code != 0 => Err(Failure::failed(error.message)),
         Some(_) | None => Ok(()),
     }
 }
 
-pub fn with_timeout<T>(message: T) -> tonic::Request<T> {
+pub(crate) fn with_timeout<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.set_timeout(CALL_TIMEOUT);
     request

@@ -1,8 +1,8 @@
 //! Chooses the cluster from flags, variables and profiles, and connects to it.
 
-pub mod coordinators;
-pub mod credentials;
-pub mod profiles;
+pub(crate) mod coordinators;
+pub(crate) mod credentials;
+pub(crate) mod profiles;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -26,7 +26,7 @@ use super::suggest;
 
 /// Options of every verb that talks to a cluster.
 #[derive(Clone, Debug, Args)]
-pub struct Connection {
+pub(crate) struct Connection {
     /// Bootstrap brokers, comma-separated [PROTOCOL://]host:port [default: THALWEG_BROKERS, the current profile, the
     /// container's node, or 127.0.0.1:9092]
     #[arg(short = 'b', long, visible_alias = "bootstrap-server", aliases = ["bootstrap-servers", "broker-list"], value_name = "ADDRESSES", conflicts_with = "profile")]
@@ -65,7 +65,7 @@ enum Source {
 
 impl Connection {
     /// For one of Kafka's scripts.
-    pub fn with_properties(brokers: Option<String>, properties: ClientProperties) -> Connection {
+    pub(crate) fn with_properties(brokers: Option<String>, properties: ClientProperties) -> Connection {
         Connection {
             brokers,
             profile: None,
@@ -77,13 +77,13 @@ impl Connection {
 
     /// # Errors
     /// No broker answers. The error says which address was tried, for how long, and what to check.
-    pub async fn open(&self) -> Result<Client, Failure> {
+    pub(crate) async fn open(&self) -> Result<Client, Failure> {
         self.note_unused();
         self.connect().await
     }
 
     /// Lists the settings of --command-config that neither the verb nor the connection takes.
-    pub fn note_unused(&self) {
+    pub(crate) fn note_unused(&self) {
         let mut file = self.command_config.clone().unwrap_or_default();
         for key in ["request.timeout.ms", "metadata.max.age.ms", "client.id", "client.rack"] {
             let _ = file.take(key, |_| Ok(()));
@@ -92,12 +92,12 @@ impl Connection {
     }
 
     /// As [`Connection::open`], without the note about unused settings.
-    pub async fn connect(&self) -> Result<Client, Failure> {
+    pub(crate) async fn connect(&self) -> Result<Client, Failure> {
         self.connect_until(Instant::now()).await
     }
 
     /// As [`Connection::connect`], and waits until `deadline` for a broker that is still starting.
-    pub async fn connect_until(&self, deadline: Instant) -> Result<Client, Failure> {
+    pub(crate) async fn connect_until(&self, deadline: Instant) -> Result<Client, Failure> {
         let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
         suggest::install(self.commands());
         let (addresses, _) = split_listener_names(&target.brokers)?;
@@ -152,7 +152,7 @@ impl Connection {
         Ok(())
     }
 
-    pub fn request_timeout(&self) -> Result<Duration, Failure> {
+    pub(crate) fn request_timeout(&self) -> Result<Duration, Failure> {
         let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
         let mut file = self.command_config.clone().unwrap_or_default();
         let of_file = file.take("request.timeout.ms", |ms| values::timeout(&format!("{ms}ms")))?;
@@ -160,7 +160,7 @@ impl Connection {
     }
 
     /// The hosts of the bootstrap addresses, each once, as a URL writes them.
-    pub fn bootstrap_hosts(&self) -> Result<Vec<String>, Failure> {
+    pub(crate) fn bootstrap_hosts(&self) -> Result<Vec<String>, Failure> {
         let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
         let (addresses, _) = split_listener_names(&target.brokers)?;
         let hosts = addresses.split(',').map(|address| match address.rsplit_once(':') {
@@ -171,7 +171,7 @@ impl Connection {
     }
 
     /// The cluster's CA, certificate and login, for its own schema registry.
-    pub fn registry_options(&self) -> Result<Options, Failure> {
+    pub(crate) fn registry_options(&self) -> Result<Options, Failure> {
         let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
         let mut options = self.merged_credentials(&target)?.for_registry()?;
         options.timeout = self.request_timeout()?;
@@ -179,18 +179,18 @@ impl Connection {
     }
 
     /// The file of --command-config.
-    pub fn properties(&self) -> Option<&ClientProperties> {
+    pub(crate) fn properties(&self) -> Option<&ClientProperties> {
         self.command_config.as_deref()
     }
 
     /// The files of the CA and the client certificate, if both are given.
-    pub fn certificate(&self) -> Result<Option<(PathBuf, Identity)>, Failure> {
+    pub(crate) fn certificate(&self) -> Result<Option<(PathBuf, Identity)>, Failure> {
         let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
         Ok(self.merged_credentials(&target)?.certificate())
     }
 
     /// The caller, for messages.
-    pub fn principal(&self) -> Result<String, Failure> {
+    pub(crate) fn principal(&self) -> Result<String, Failure> {
         let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
         Ok(self.merged_credentials(&target)?.principal())
     }
@@ -222,7 +222,7 @@ impl Connection {
     }
 
     /// Takes a setting from the file of --command-config. [`Connection::open`] lists those that are left.
-    pub fn take_property<T>(
+    pub(crate) fn take_property<T>(
         &mut self,
         key: &str,
         parse: impl Fn(&str) -> Result<T, String>,
@@ -231,12 +231,12 @@ impl Connection {
     }
 
     /// Takes --timeout for a verb that gives it another meaning. Requests then have the default timeout.
-    pub fn take_timeout(&mut self) -> Option<Duration> {
+    pub(crate) fn take_timeout(&mut self) -> Option<Duration> {
         self.timeout.take()
     }
 
     /// Writes commands that reach the same cluster as this one.
-    pub fn commands(&self) -> Commands {
+    pub(crate) fn commands(&self) -> Commands {
         let flag = |name: &str, value: &String| format!(" {name} {}", shell_word(value));
         let brokers = self.brokers.as_ref().map(|brokers| flag("-b", brokers));
         let target = brokers.or_else(|| self.profile.as_ref().map(|name| flag("--profile", name)));
@@ -246,13 +246,13 @@ impl Connection {
     }
 
     /// Whether no flag, variable or profile names the brokers.
-    pub fn is_default(&self) -> bool {
+    pub(crate) fn is_default(&self) -> bool {
         let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read);
         target.is_ok_and(|target| matches!(target.source, Source::Node | Source::Default))
     }
 
     /// Whether the command goes to the node in this container.
-    pub fn is_for_own_node(&self) -> bool {
+    pub(crate) fn is_for_own_node(&self) -> bool {
         let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read);
         target.is_ok_and(|target| target.source == Source::Node)
     }
@@ -324,7 +324,7 @@ async fn connect_until(config: ClientConfig, security: Security, deadline: Insta
 }
 
 /// Removes listener names, as in `PLAINTEXT://host:9092`. Returns the addresses, and the names in upper case.
-pub fn split_listener_names(brokers: &str) -> Result<(String, Vec<String>), Failure> {
+pub(crate) fn split_listener_names(brokers: &str) -> Result<(String, Vec<String>), Failure> {
     // A password must not reach a name server, a profile or a link.
     if brokers.contains('@') {
         return Err(Failure::usage(
@@ -363,13 +363,13 @@ impl Source {
 }
 
 /// A variable that is set to nothing counts as not set.
-pub fn variable(name: &str) -> Option<String> {
+pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 const BROKERS: &str = "127.0.0.1:9092";
 const TIMEOUT: Duration = Duration::from_secs(30);
-pub const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Shorter than a library's, because someone who adds partitions expects a running command to use them.
 const METADATA_MAX_AGE: Duration = Duration::from_secs(10);

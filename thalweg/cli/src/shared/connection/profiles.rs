@@ -16,7 +16,7 @@ use super::credentials::Credentials;
 /// The file's contents.
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct Profiles {
+pub(crate) struct Profiles {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current: Option<String>,
     #[serde(default)]
@@ -26,7 +26,7 @@ pub struct Profiles {
 /// One cluster as the user named it.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub struct Profile {
+pub(crate) struct Profile {
     pub brokers: String,
     /// In seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -36,12 +36,12 @@ pub struct Profile {
 }
 
 impl Profile {
-    pub fn security_flags(&self) -> Option<String> {
+    pub(crate) fn security_flags(&self) -> Option<String> {
         self.security.as_ref().map(|security| security.flags().trim_start().to_owned())
     }
 }
 
-pub fn check_name(name: &str) -> Result<(), Failure> {
+pub(crate) fn check_name(name: &str) -> Result<(), Failure> {
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'));
     if !is_plain || !(1..=64).contains(&name.len()) {
         return Err(Failure::usage(format!(
@@ -56,7 +56,7 @@ impl Profiles {
     ///
     /// # Errors
     /// A file that cannot be read or understood; names it.
-    pub fn read() -> Result<Profiles, Failure> {
+    pub(crate) fn read() -> Result<Profiles, Failure> {
         // Without a home directory there are no profiles. That is an error only when a command saves one.
         let Ok(path) = profile_path() else { return Ok(Profiles::default()) };
         match text_file::read(&path) {
@@ -67,7 +67,7 @@ impl Profiles {
     }
 
     /// Creates or replaces a profile in the user's file.
-    pub fn save(name: &str, brokers: &str, security: Credentials, is_current: bool) -> Result<(), Failure> {
+    pub(crate) fn save(name: &str, brokers: &str, security: Credentials, is_current: bool) -> Result<(), Failure> {
         let mut profiles = Profiles::read()?;
         let profile = Profile { brokers: brokers.to_owned(), timeout: None, security: Some(security) };
         profiles.profiles.insert(name.to_owned(), profile);
@@ -77,7 +77,7 @@ impl Profiles {
         profiles.write(&profile_path()?)
     }
 
-    pub fn parse(text: &str) -> Result<Profiles, Failure> {
+    pub(crate) fn parse(text: &str) -> Result<Profiles, Failure> {
         toml::from_str(text).map_err(|error| {
             if !text.contains("sasl_") && !text.contains("password") {
                 return Failure::usage(error.to_string());
@@ -95,7 +95,7 @@ impl Profiles {
     ///
     /// # Errors
     /// There is none of this name; says which there are.
-    pub fn find(&self, name: Option<&str>) -> Result<Option<(&str, &Profile)>, Failure> {
+    pub(crate) fn find(&self, name: Option<&str>) -> Result<Option<(&str, &Profile)>, Failure> {
         let Some(name) = name.or(self.current.as_deref()) else { return Ok(None) };
         match self.profiles.get_key_value(name) {
             Some((name, profile)) => Ok(Some((name, profile))),
@@ -111,11 +111,11 @@ impl Profiles {
         }
     }
 
-    pub fn is_current(&self, name: &str) -> bool {
+    pub(crate) fn is_current(&self, name: &str) -> bool {
         self.current.as_deref() == Some(name)
     }
 
-    pub fn value(&self, name: &str) -> serde_json::Value {
+    pub(crate) fn value(&self, name: &str) -> serde_json::Value {
         let profile = self.profiles.get(name);
         let mut value = json!({
             "profile": name,
@@ -130,7 +130,7 @@ impl Profiles {
     }
 
     /// Replaces the file atomically: a concurrent reader sees the old file or the new one.
-    pub fn write(&self, path: &Path) -> Result<(), Failure> {
+    pub(crate) fn write(&self, path: &Path) -> Result<(), Failure> {
         let text = toml::to_string(self).map_err(|error| Failure::failed(error.to_string()))?;
         let replace = || {
             // The parent of an existing folder may be on a file system that cannot sync.
@@ -144,7 +144,7 @@ impl Profiles {
 }
 
 /// `$XDG_CONFIG_HOME/thalweg/profiles.toml`, else under `~/.config`.
-pub fn profile_path() -> Result<PathBuf, Failure> {
+pub(crate) fn profile_path() -> Result<PathBuf, Failure> {
     let folder = |name: &str| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let config = folder("XDG_CONFIG_HOME").or_else(|| folder("HOME").map(|home| home.join(".config")));
     let config =

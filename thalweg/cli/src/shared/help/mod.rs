@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use clap::Command;
 
-pub fn with_examples(grammar: Command) -> Command {
+pub(crate) fn with_examples(grammar: Command) -> Command {
     attach(grammar, "thalweg")
 }
 
@@ -25,7 +25,7 @@ fn attach(command: Command, path: &str) -> Command {
 }
 
 /// The lines for a command such as `thalweg topic list`. A noun without its own has the first example of its first verbs.
-pub fn examples(path: &str) -> String {
+pub(crate) fn examples(path: &str) -> String {
     if let Some((_, lines)) = TABLE.iter().find(|(command, _)| *command == path) {
         return (*lines).to_owned();
     }

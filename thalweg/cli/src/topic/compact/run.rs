@@ -38,7 +38,7 @@ pub(super) struct Target {
 }
 
 impl Run {
-    pub async fn plan(client: &Client, name: &str, indexes: &[i32]) -> Result<Run, Failure> {
+    pub(super) async fn plan(client: &Client, name: &str, indexes: &[i32]) -> Result<Run, Failure> {
         let admin = client.admin();
         let mut topic = admin.topic(name).await?;
         topic.partitions.retain(|partition| indexes.contains(&partition.index));
@@ -50,7 +50,7 @@ impl Run {
     }
 
     /// Returns the present replicas, and none if the topic was deleted.
-    pub async fn finish(mut self) -> Vec<Target> {
+    pub(super) async fn finish(mut self) -> Vec<Target> {
         let (mut pause, mut is_reported) = (PAUSE_MIN, false);
         while self.targets.values().flatten().any(|target| !target.is_settled) {
             let (client, name) = (&self.client, self.topic.name.as_str());
@@ -175,7 +175,7 @@ impl Target {
         self.status = status;
     }
 
-    pub fn problem(&self) -> Option<&str> {
+    pub(super) fn problem(&self) -> Option<&str> {
         match &self.status {
             Err(reason) => Some(reason),
             Ok(status) if status.error.is_none() && status.cleaned_offset >= self.end.0 => None,
@@ -184,7 +184,7 @@ impl Target {
         }
     }
 
-    pub fn named_problem(&self) -> Option<String> {
+    pub(super) fn named_problem(&self) -> Option<String> {
         self.problem().map(|problem| format!("{} on broker {}: {problem}", self.tp, self.node))
     }
 }

@@ -12,7 +12,7 @@ use thalweg_model::topic_config::TimestampType;
 use super::Properties;
 
 #[derive(Clone, Debug)]
-pub struct Formatter {
+pub(crate) struct Formatter {
     /// In the order of printing.
     fields: Vec<Field>,
     field_separator: String,
@@ -45,7 +45,7 @@ enum Encoding {
 }
 
 impl Formatter {
-    pub fn new(properties: BTreeMap<String, String>) -> Result<Formatter, Failure> {
+    pub(crate) fn new(properties: BTreeMap<String, String>) -> Result<Formatter, Failure> {
         let mut properties = Properties(properties);
         let mut encoding =
             |key: &str| properties.0.remove(key).map_or(Ok(Encoding::Bytes), |class| Encoding::of(&class));
@@ -83,7 +83,7 @@ impl Formatter {
 
     /// # Errors
     /// A part of the record does not have the size of the number that its deserializer reads.
-    pub fn print(
+    pub(crate) fn print(
         &self,
         out: &mut Vec<u8>,
         is_terminal: bool,
@@ -175,7 +175,7 @@ fn exact<const N: usize>(bytes: &[u8]) -> Result<[u8; N], Failure> {
 }
 
 /// As Java's `Double.toString`: `1024.0`, `1.048576E7`.
-pub fn java_double(number: f64) -> String {
+pub(crate) fn java_double(number: f64) -> String {
     if !number.is_finite() {
         return number.to_string().replace("inf", "Infinity");
     }

@@ -9,8 +9,8 @@ use std::time::Duration;
 use clap::{Args, Command, FromArgMatches};
 use thalweg_admin::failure::Failure;
 
-pub use self::formatter::{Formatter, java_double};
-pub use self::reader::Reader;
+pub(crate) use self::formatter::{Formatter, java_double};
+pub(crate) use self::reader::Reader;
 use super::TopicCommand;
 use super::consume::Consume;
 use super::produce::Produce;
@@ -19,28 +19,28 @@ use crate::shared::output::note;
 
 /// What the console consumer adds to `topic consume`.
 #[derive(Clone, Debug)]
-pub struct Output {
+pub(crate) struct Output {
     pub formatter: Formatter,
     /// The command ends after this time without a record.
     pub idle_max: Option<Duration>,
 }
 
 /// `words` are the arguments of `topic consume`.
-pub async fn consume(words: Vec<String>, connection: Connection, output: Output) -> Result<(), Failure> {
+pub(crate) async fn consume(words: Vec<String>, connection: Connection, output: Output) -> Result<(), Failure> {
     let mut verb: Consume = parse(words)?;
     (verb.connection, verb.console) = (connection, Some(output));
     Box::pin(super::run(TopicCommand::Consume(verb))).await
 }
 
 /// `words` are the arguments of `topic produce`.
-pub async fn produce(words: Vec<String>, connection: Connection, reader: Reader) -> Result<(), Failure> {
+pub(crate) async fn produce(words: Vec<String>, connection: Connection, reader: Reader) -> Result<(), Failure> {
     let mut verb: Produce = parse(words)?;
     (verb.connection, verb.console) = (connection, Some(reader));
     Box::pin(super::run(TopicCommand::Produce(verb))).await
 }
 
 /// The console consumer's last line.
-pub fn note_total(count: u64) {
+pub(crate) fn note_total(count: u64) {
     note(&format!("Processed a total of {count} messages"));
 }
 

@@ -14,7 +14,7 @@ use crate::topic::produce::split_key;
 
 /// A line is `[HEADERS DELIMITER][KEY SEPARATOR]VALUE`.
 #[derive(Clone, Debug)]
-pub struct Reader {
+pub(crate) struct Reader {
     /// `None`: lines have no headers.
     headers_delimiter: Option<String>,
     headers_separator: String,
@@ -29,7 +29,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn new(properties: BTreeMap<String, String>) -> Result<Reader, Failure> {
+    pub(crate) fn new(properties: BTreeMap<String, String>) -> Result<Reader, Failure> {
         let mut properties = Properties(properties);
         let mut separator = |key: &str, default: &str| {
             let text = properties.text(key, default);
@@ -61,7 +61,7 @@ impl Reader {
     }
 
     /// Asks for the next line.
-    pub fn prompt(&self) {
+    pub(crate) fn prompt(&self) {
         if self.is_typed {
             let mut out = stdout();
             // The records are sent without a prompt too.
@@ -70,7 +70,7 @@ impl Reader {
     }
 
     /// Completes `template` from `line`, and prompts for the next.
-    pub fn record(&self, line: Bytes, template: &ProducerRecord) -> Result<ProducerRecord, Failure> {
+    pub(crate) fn record(&self, line: Bytes, template: &ProducerRecord) -> Result<ProducerRecord, Failure> {
         let (headers, rest) = self.split(line, self.headers_delimiter.as_deref(), "headers.delimiter")?;
         let (key, value) = self.split(rest, self.key_separator.as_deref(), "key.separator")?;
         let mut record = template.clone();

@@ -16,7 +16,7 @@ use crate::shared::registry::RegistryOptions;
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("keys").args(["key", "key_delimiter"]).multiple(true)))]
-pub struct EncodingOptions {
+pub(crate) struct EncodingOptions {
     /// Encode each value from JSON with this schema: SUBJECT, SUBJECT:VERSION, id:N, or topic for the subject TOPIC-value
     #[arg(long, value_name = "SCHEMA", conflicts_with = "saved")]
     value_schema: Option<SchemaName>,
@@ -40,7 +40,7 @@ enum SchemaName {
 
 /// The default leaves records unchanged.
 #[derive(Default)]
-pub struct Encoder {
+pub(crate) struct Encoder {
     key: Option<PartEncoder>,
     value: Option<PartEncoder>,
 }
@@ -54,7 +54,7 @@ struct PartEncoder {
 }
 
 impl EncodingOptions {
-    pub async fn open(
+    pub(crate) async fn open(
         &self,
         topic: &str,
         registry: &RegistryOptions,
@@ -87,12 +87,12 @@ impl EncodingOptions {
 }
 
 impl Encoder {
-    pub fn encodes_values(&self) -> bool {
+    pub(crate) fn encodes_values(&self) -> bool {
         self.value.is_some()
     }
 
     /// A null key or value stays null.
-    pub fn encode(&self, mut record: ProducerRecord) -> Result<ProducerRecord, Failure> {
+    pub(crate) fn encode(&self, mut record: ProducerRecord) -> Result<ProducerRecord, Failure> {
         for (encoder, part) in [(&self.key, &mut record.key), (&self.value, &mut record.value)] {
             if let (Some(encoder), Some(bytes)) = (encoder, part) {
                 *bytes = encoder.encode(bytes)?;

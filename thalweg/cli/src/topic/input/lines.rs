@@ -11,7 +11,7 @@ use super::{Place, Sink};
 use crate::shared::output::note;
 
 #[derive(Debug, Default)]
-pub struct LineSplitter {
+pub(crate) struct LineSplitter {
     line_bytes_max: usize,
     /// Remove a byte-order mark and carriage returns instead of warning about them.
     strips: bool,
@@ -22,12 +22,12 @@ pub struct LineSplitter {
 }
 
 impl LineSplitter {
-    pub fn new(line_bytes_max: usize, strips: bool) -> LineSplitter {
+    pub(crate) fn new(line_bytes_max: usize, strips: bool) -> LineSplitter {
         LineSplitter { line_bytes_max, strips, ..LineSplitter::default() }
     }
 
     /// Gives `sink` the record that `convert` makes of each line. An error names its line.
-    pub fn read(
+    pub(crate) fn read(
         mut self,
         mut input: impl Read,
         file: Option<Arc<str>>,
@@ -106,7 +106,7 @@ impl LineSplitter {
         self.check_length(line.len()).map(|()| line)
     }
 
-    pub fn check_length(&self, length: usize) -> Result<(), Failure> {
+    pub(crate) fn check_length(&self, length: usize) -> Result<(), Failure> {
         if length <= self.line_bytes_max {
             return Ok(());
         }

@@ -1,10 +1,10 @@
 //! The input of `topic produce`, which a blocking thread turns into records.
 
-pub mod encoding;
-pub mod lines;
+pub(crate) mod encoding;
+pub(crate) mod lines;
 mod parquet_file;
-pub mod saved;
-pub mod sources;
+pub(crate) mod saved;
+pub(crate) mod sources;
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 
 /// Where a record is in the input.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub(super) struct Place {
     file: Option<Arc<str>>,
     unit: &'static str,
     /// Counts from 1.
@@ -24,7 +24,7 @@ pub struct Place {
 }
 
 impl Place {
-    pub fn line(number: u64) -> Place {
+    pub(super) fn line(number: u64) -> Place {
         Place { file: None, unit: "line", number }
     }
 }
@@ -41,26 +41,26 @@ impl fmt::Display for Place {
 type Chunk = Result<Vec<(Place, ProducerRecord)>, Failure>;
 
 /// Records in order. An error comes last, after all records that precede it in the input.
-pub type Records = mpsc::Receiver<Chunk>;
+pub(super) type Records = mpsc::Receiver<Chunk>;
 
 /// Takes the records of the reading thread.
-pub struct Sink {
+pub(super) struct Sink {
     sender: mpsc::Sender<Chunk>,
     pending: Vec<(Place, ProducerRecord)>,
 }
 
 impl Sink {
-    pub fn push(&mut self, place: Place, record: ProducerRecord) {
+    pub(super) fn push(&mut self, place: Place, record: ProducerRecord) {
         self.pending.push((place, record));
     }
 
     /// Passes the pushed records on. Fails once the receiver has stopped.
-    pub fn flush(&mut self) -> Result<(), Failure> {
+    pub(super) fn flush(&mut self) -> Result<(), Failure> {
         self.sender.blocking_send(Ok(std::mem::take(&mut self.pending))).map_err(|_| Failure::interrupted(""))
     }
 }
 
-pub fn spawn(read: impl FnOnce(&mut Sink) -> Result<(), Failure> + Send + 'static) -> Records {
+pub(super) fn spawn(read: impl FnOnce(&mut Sink) -> Result<(), Failure> + Send + 'static) -> Records {
     let (sender, records) = mpsc::channel(CHUNKS_MAX);
     tokio::task::spawn_blocking(move || {
         let mut sink = Sink { sender, pending: Vec::new() };

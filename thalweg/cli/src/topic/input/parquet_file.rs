@@ -14,7 +14,7 @@ use thalweg_client::{Header, ProducerRecord, Timestamp};
 use crate::shared::record_format::{PARQUET_GROUP_ROWS, PARQUET_SCHEMA};
 
 /// Gives `take` the records of one row group at a time, with their original topics and partitions.
-pub fn read(
+pub(super) fn read(
     file: impl ChunkReader + 'static,
     mut take: impl FnMut(Vec<ProducerRecord>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
@@ -117,4 +117,4 @@ fn damaged(cause: &str) -> ParquetError {
     ParquetError::General(cause.to_owned())
 }
 
-pub const MAGIC: &[u8] = b"PAR1";
+pub(super) const MAGIC: &[u8] = b"PAR1";

@@ -17,7 +17,7 @@ use super::sources::{Source, unreadable};
 use super::{Place, Sink, parquet_file};
 use crate::shared::output::note;
 
-pub struct SavedReader {
+pub(crate) struct SavedReader {
     /// Gives the topic, the partition and further headers.
     pub template: ProducerRecord,
     pub keeps_partitions: bool,
@@ -31,7 +31,7 @@ pub struct SavedReader {
 
 impl SavedReader {
     /// Blocks.
-    pub fn read(mut self, sources: Vec<Source>, sink: &mut Sink) -> Result<(), Failure> {
+    pub(crate) fn read(mut self, sources: Vec<Source>, sink: &mut Sink) -> Result<(), Failure> {
         for source in sources {
             self.read_source(source, sink)?;
         }
@@ -129,7 +129,7 @@ impl SavedReader {
 
 /// Warns if `topic` replaces timestamps, and returns the time before which timestamps make records expire. Checks
 /// nothing for a user who may not read the configuration.
-pub async fn check_timestamps(admin: &Admin, topic: &str) -> Option<Timestamp> {
+pub(crate) async fn check_timestamps(admin: &Admin, topic: &str) -> Option<Timestamp> {
     let entries = admin.describe_configs(&ConfigResource::Topic(topic.to_owned())).await.ok()?;
     let value = |key: &str| entries.iter().find(|entry| entry.name == key).and_then(|entry| entry.value.as_deref());
     if value("message.timestamp.type") == Some("LogAppendTime") {
@@ -146,7 +146,7 @@ pub async fn check_timestamps(admin: &Admin, topic: &str) -> Option<Timestamp> {
 }
 
 /// A control character takes six bytes in JSON.
-pub const JSON_GROWTH_MAX: usize = 8;
+pub(crate) const JSON_GROWTH_MAX: usize = 8;
 const PIPED_BYTES_MAX: u64 = 2 << 30;
 /// An export ends a file for a bucket with the record that passes 2 GiB.
 const OBJECT_BYTES_MAX: u64 = 3 << 30;

@@ -10,14 +10,14 @@ use thalweg_common::file_argument::{self, DASH, input_name, is_dash};
 use thalweg_common::format::list;
 use thalweg_model::collect::CollectTree;
 
-pub enum Source {
+pub(crate) enum Source {
     File(PathBuf),
     Stdin(Box<dyn Read + Send>),
     Object(Bucket, String),
 }
 
 impl Source {
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         match self {
             Source::File(path) => input_name(path),
             Source::Stdin(_) => input_name(Path::new(DASH)),
@@ -26,7 +26,7 @@ impl Source {
     }
 
     /// The partition in the name of an exported file.
-    pub fn partition(&self) -> Option<i32> {
+    pub(crate) fn partition(&self) -> Option<i32> {
         Exported::parse(&self.name()).map(|name| name.partition)
     }
 }
@@ -56,7 +56,7 @@ impl Exported<'_> {
 }
 
 /// The files that `paths` name or hold. `topics` selects among those of a directory; empty for all.
-pub async fn find(paths: &[PathBuf], topics: &[String]) -> Result<Vec<Source>, Failure> {
+pub(crate) async fn find(paths: &[PathBuf], topics: &[String]) -> Result<Vec<Source>, Failure> {
     let mut sources = Vec::new();
     for path in paths {
         if let Some(url) = path.to_str().filter(|path| path.contains("://")) {
@@ -79,7 +79,7 @@ pub async fn find(paths: &[PathBuf], topics: &[String]) -> Result<Vec<Source>, F
     Ok(sources)
 }
 
-pub fn unreadable(path: &Path, error: &io::Error) -> Failure {
+pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Failure {
     match error.kind() {
         io::ErrorKind::NotFound => Failure::not_found(format!("there is no file {}", path.display())),
         _ => Failure::failed(format!("cannot read {}: {error}", input_name(path))),

@@ -6,14 +6,14 @@ use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Header, Offset, ProducerRecord, Record, TopicPartition};
 
 /// The record that a letter stands for.
-pub struct Origin {
+pub(super) struct Origin {
     pub tp: TopicPartition,
     pub offset: Offset,
 }
 
 impl Origin {
     /// `None` if `letter` is an ordinary record.
-    pub fn of(letter: &Record) -> Option<Origin> {
+    pub(super) fn of(letter: &Record) -> Option<Origin> {
         let topic: String = header(letter, "__dlq.errors.topic")?;
         let partition = header(letter, "__dlq.errors.partition").filter(|partition| *partition >= 0)?;
         let offset = Offset(header(letter, "__dlq.errors.offset")?);
@@ -22,17 +22,17 @@ impl Origin {
 }
 
 /// No header marks a copy. A copy of a record without key, value and headers is taken for a reference to it.
-pub fn has_copy(letter: &Record) -> bool {
+pub(super) fn has_copy(letter: &Record) -> bool {
     letter.key.is_some() || letter.value.is_some() || letter.headers.iter().any(|one| !one.key.starts_with(ERRORS))
 }
 
 /// How often this record was replayed before.
-pub fn replay_count(record: &Record) -> u32 {
+pub(super) fn replay_count(record: &Record) -> u32 {
     header(record, REPLAY_COUNT).unwrap_or(0)
 }
 
 /// It gets the current time, because retention could delete a record with the old one before a worker reads it.
-pub fn replayed(record: &Record, topic: &str, partition: Option<i32>) -> ProducerRecord {
+pub(super) fn replayed(record: &Record, topic: &str, partition: Option<i32>) -> ProducerRecord {
     let kept = record.headers.iter().filter(|one| !one.key.starts_with(ERRORS) && one.key != REPLAY_COUNT);
     let headers = kept.map(|one| Header { key: one.key_text().into_owned(), value: one.value }).collect();
     let (key, value) = (record.key.clone(), record.value.clone());

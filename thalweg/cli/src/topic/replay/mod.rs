@@ -38,7 +38,7 @@ use crate::shared::stop::Stop;
 #[derive(Debug, Args)]
 #[command(after_help = "Continues after the letters of the last run, and stops at the topic's end as of its start.\n\
                         Every group that reads a source topic receives the replayed records.")]
-pub struct Replay {
+pub(crate) struct Replay {
     /// The dead-letter topic
     topic: String,
     /// The group that stores the progress; no consumer may use it [default: thalweg-replay.TOPIC]
@@ -83,7 +83,7 @@ enum Sent {
 }
 
 impl Replay {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let topic = client.topic(&self.topic, false).await?;
         let logs = client.admin().topic_ends(&topic, Isolation::ReadCommitted).await?;

@@ -9,7 +9,7 @@ use thalweg_client::{
 
 use crate::shared::outage::check_silence;
 
-pub struct Reader {
+pub(super) struct Reader {
     client: Client,
     consumer: Consumer,
     /// The offset after the last record that was returned, while the consumer continues from there.
@@ -20,7 +20,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn new(client: &Client, isolation: Isolation) -> Result<Reader, Failure> {
+    pub(super) fn new(client: &Client, isolation: Isolation) -> Result<Reader, Failure> {
         let config = ConsumerConfig {
             offset_reset: OffsetReset::None,
             isolation,
@@ -34,7 +34,7 @@ impl Reader {
     }
 
     /// The first record in `from..end`, where `end` must not exceed the end of the log. Ascending calls share fetches.
-    pub async fn first_in(
+    pub(super) async fn first_in(
         &mut self,
         tp: &TopicPartition,
         from: Offset,

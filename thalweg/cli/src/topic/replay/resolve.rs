@@ -15,7 +15,7 @@ use super::rules::Rules;
 use crate::shared::output::note;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Outcome {
+pub(super) enum Outcome {
     Replayed,
     /// A broker wrote the letter twice, or two groups wrote one for the same record.
     Duplicate,
@@ -30,7 +30,7 @@ pub enum Outcome {
 
 impl Outcome {
     /// The name in JSON, and the text in a table.
-    pub fn words(self) -> (&'static str, &'static str) {
+    pub(super) fn words(self) -> (&'static str, &'static str) {
         match self {
             Outcome::Replayed => ("replayed", "replayed"),
             Outcome::Duplicate => ("duplicate", "skipped: repeats an earlier letter"),
@@ -43,12 +43,12 @@ impl Outcome {
         }
     }
 
-    pub fn is_left(self) -> bool {
+    pub(super) fn is_left(self) -> bool {
         !matches!(self, Outcome::Replayed | Outcome::Duplicate)
     }
 }
 
-pub struct Resolver<'a> {
+pub(super) struct Resolver<'a> {
     client: &'a Client,
     letters_topic: &'a str,
     replays_max: u32,
@@ -65,7 +65,7 @@ pub struct Resolver<'a> {
 type Logs = BTreeMap<TopicPartition, Range<Offset>>;
 
 impl<'a> Resolver<'a> {
-    pub fn new(
+    pub(super) fn new(
         client: &'a Client,
         letters_topic: &'a str,
         replays_max: u32,
@@ -77,7 +77,7 @@ impl<'a> Resolver<'a> {
     }
 
     /// The record to produce for a `letter` of the partition `letters`, or the reason that there is none.
-    pub async fn resolve(
+    pub(super) async fn resolve(
         &mut self,
         letter: Record,
         letters: &TopicPartition,
@@ -134,7 +134,7 @@ impl<'a> Resolver<'a> {
     }
 
     /// Shows the reason for the first refused letters.
-    pub fn refuse(&mut self, letters: &TopicPartition, offset: Offset, reason: &str) -> Outcome {
+    pub(super) fn refuse(&mut self, letters: &TopicPartition, offset: Offset, reason: &str) -> Outcome {
         self.refused_count += 1;
         if self.refused_count <= REASONS_SHOWN_MAX {
             note(&format!("{letters}, letter at offset {offset}: {reason}"));

@@ -20,7 +20,7 @@ use crate::shared::connection::Connection;
 use crate::shared::output::note;
 use crate::shared::registry::RegistryOptions;
 
-pub struct Rules<'a> {
+pub(super) struct Rules<'a> {
     client: &'a Client,
     connection: &'a Connection,
     registry_options: &'a RegistryOptions,
@@ -42,13 +42,17 @@ struct TopicRules {
 }
 
 impl<'a> Rules<'a> {
-    pub fn new(client: &'a Client, connection: &'a Connection, registry_options: &'a RegistryOptions) -> Rules<'a> {
+    pub(super) fn new(
+        client: &'a Client,
+        connection: &'a Connection,
+        registry_options: &'a RegistryOptions,
+    ) -> Rules<'a> {
         let (registry, topics, is_registered) = Default::default();
         Rules { client, connection, registry_options, registry, topics, is_registered }
     }
 
     /// Why the record's topic would refuse it, as far as that can be known.
-    pub async fn refusal(&mut self, record: &ProducerRecord) -> Result<Option<String>, Failure> {
+    pub(super) async fn refusal(&mut self, record: &ProducerRecord) -> Result<Option<String>, Failure> {
         if !self.topics.contains_key(&record.topic) {
             self.topics.insert(record.topic.clone(), TopicRules::fetch(self.client, &record.topic).await?);
         }

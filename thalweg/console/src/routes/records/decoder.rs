@@ -11,7 +11,7 @@ use thalweg_schema_registry::client::Resolver;
 
 use crate::call::Call;
 
-pub struct Decoder {
+pub(super) struct Decoder {
     resolver: Result<Arc<Resolver>, String>,
     topic: String,
     usable: HashSet<Name>,
@@ -25,7 +25,7 @@ pub struct Decoder {
     pub json_bytes: u64,
 }
 
-pub struct Decoded {
+pub(super) struct Decoded {
     /// `None` for an unknown GUID.
     pub id: Option<i32>,
     /// The error is the reason why the bytes stay raw.
@@ -33,7 +33,7 @@ pub struct Decoded {
 }
 
 impl Decoder {
-    pub fn of_call(call: &mut Call, topic: &str) -> Decoder {
+    pub(super) fn of_call(call: &mut Call, topic: &str) -> Decoder {
         Decoder::new(call.schemas.resolver(&mut call.link).map_err(|error| error.message), topic, TIME_MAX)
     }
 
@@ -51,7 +51,7 @@ impl Decoder {
         }
     }
 
-    pub async fn decode(&mut self, named: Option<Named<'_>>) -> Option<Decoded> {
+    pub(super) async fn decode(&mut self, named: Option<Named<'_>>) -> Option<Decoded> {
         let named = named?;
         let started = Instant::now();
         let found = self.schema(named.name).await;
@@ -69,12 +69,12 @@ impl Decoder {
     }
 
     /// Whether the equivalent command needs the registry.
-    pub fn has_decoded(&self) -> bool {
+    pub(super) fn has_decoded(&self) -> bool {
         self.json_bytes > 0
     }
 
     /// A search leaves out the records that do not match, and their reasons with them.
-    pub fn note(&self) -> Option<String> {
+    pub(super) fn note(&self) -> Option<String> {
         let reason = self.stopped.as_ref().filter(|_| self.has_skipped)?;
         Some(format!("some records were not decoded, so a search by key or text sees their raw bytes: {reason}"))
     }
@@ -115,7 +115,7 @@ impl Decoder {
 }
 
 impl Decoded {
-    pub fn decoding(decoded: Option<&Decoded>) -> Decoding<'_> {
+    pub(super) fn decoding(decoded: Option<&Decoded>) -> Decoding<'_> {
         decoded.map_or(Decoding::None, |decoded| decoded.json.as_deref().map_or(Decoding::Failed, Decoding::Json))
     }
 }

@@ -8,7 +8,7 @@ use crate::command_line::CommandLine;
 use crate::error::{ApiError, Result};
 use crate::schemas::Schemas;
 
-pub struct Encoder {
+pub(super) struct Encoder {
     /// `key` or `value`.
     part: &'static str,
     subject: String,
@@ -17,7 +17,7 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    pub fn new(part: &'static str, subject: Option<String>, message: Option<String>) -> Result<Option<Encoder>> {
+    pub(super) fn new(part: &'static str, subject: Option<String>, message: Option<String>) -> Result<Option<Encoder>> {
         if subject.is_none() && message.is_some() {
             return Err(ApiError::invalid(format!("{part}_message needs {part}_schema")));
         }
@@ -25,7 +25,7 @@ impl Encoder {
     }
 
     /// Also adds its flags to `line`.
-    pub async fn encode(&self, schemas: &Schemas, json: &str, line: &mut CommandLine) -> Result<Bytes> {
+    pub(super) async fn encode(&self, schemas: &Schemas, json: &str, line: &mut CommandLine) -> Result<Bytes> {
         let Encoder { part, subject, message } = self;
         let client = schemas.client_for(subject)?;
         let latest = client.version(subject, Version::Latest, false).await?;

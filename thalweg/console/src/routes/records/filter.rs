@@ -17,7 +17,7 @@ use crate::call::Call;
 use crate::command_line::CommandLine;
 use crate::error::{ApiError, Result};
 
-pub struct Filter {
+pub(super) struct Filter {
     search: Arc<Search>,
     has_pattern: bool,
     /// Of the earlier steps, as the request has them.
@@ -26,14 +26,14 @@ pub struct Filter {
 }
 
 /// The key and value of a record, where they have a schema id.
-pub struct Match {
+pub(super) struct Match {
     pub key: Option<Decoded>,
     pub value: Option<Decoded>,
 }
 
 impl Filter {
     /// A time in `from` is the earliest timestamp.
-    pub fn read(call: &mut Call, from: Option<Position>) -> Result<Filter> {
+    pub(super) fn read(call: &mut Call, from: Option<Position>) -> Result<Filter> {
         let parameters = &mut call.parameters;
         let to = parameters.parsed::<Position>("to")?.map(time_of);
         let to = to.map(|to| to.ok_or_else(|| ApiError::invalid("to takes a time or an age, such as 15m")));
@@ -69,19 +69,19 @@ impl Filter {
     }
 
     /// Whether it selects every record after the start.
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         !self.search.reads_contents() && self.search.to.is_none()
     }
 
     /// As [`Filter::select`], and decodes only if the search needs it.
-    pub async fn selects(&mut self, record: &Record, decoder: &mut Decoder) -> Result<bool> {
+    pub(super) async fn selects(&mut self, record: &Record, decoder: &mut Decoder) -> Result<bool> {
         if !self.search.reads_contents() {
             return Ok(self.search.has_time(record, &mut self.findings));
         }
         Ok(self.select(record, decoder).await?.is_some())
     }
 
-    pub async fn select(&mut self, record: &Record, decoder: &mut Decoder) -> Result<Option<Match>> {
+    pub(super) async fn select(&mut self, record: &Record, decoder: &mut Decoder) -> Result<Option<Match>> {
         if !self.search.has_time(record, &mut self.findings) {
             return Ok(None);
         }
@@ -109,7 +109,7 @@ impl Filter {
     }
 
     /// The warnings of all steps so far, and the next step's `findings`.
-    pub fn report(&self) -> (Vec<String>, String) {
+    pub(super) fn report(&self) -> (Vec<String>, String) {
         let mut all = Findings::default();
         all.add(&self.earlier);
         all.add(&self.findings);
@@ -117,7 +117,7 @@ impl Filter {
     }
 
     /// Completes `topic consume --json` with the flags that filter likewise.
-    pub fn command(&self, mut line: CommandLine, is_decoded: bool) -> String {
+    pub(super) fn command(&self, mut line: CommandLine, is_decoded: bool) -> String {
         let Search { from: _, to, key, text, pattern, conditions } = &*self.search;
         line.option("--to", to.map(|time| format!("@{}", time.0)));
         line.option("--key", key);
@@ -145,7 +145,7 @@ fn time_of(position: Position) -> Option<Timestamp> {
 }
 
 /// What reading a record counts against a budget.
-pub fn cost_bytes(record: &Record) -> u64 {
+pub(super) fn cost_bytes(record: &Record) -> u64 {
     let length = |field: &Option<bytes::Bytes>| field.as_ref().map_or(0, bytes::Bytes::len);
     let header_bytes: usize = record.headers.iter().map(|header| header.key.len() + length(&header.value)).sum();
     (length(&record.key) + length(&record.value) + header_bytes) as u64 + RECORD_OVERHEAD_BYTES

@@ -10,7 +10,7 @@ use crate::command_line::CommandLine;
 use crate::error::{ApiError, Result};
 
 /// `None` for the type `text`.
-pub fn encode(key_type: &str, key: Option<&str>) -> Result<Option<Bytes>> {
+pub(super) fn encode(key_type: &str, key: Option<&str>) -> Result<Option<Bytes>> {
     let text = key.unwrap_or_default().trim();
     let (bytes, max) = match key_type {
         "text" => return Ok(None),
@@ -23,7 +23,7 @@ pub fn encode(key_type: &str, key: Option<&str>) -> Result<Option<Bytes>> {
 }
 
 /// An argument cannot hold a zero byte, so the command reads the record as JSON.
-pub fn command(call: &Call, record: &ProducerRecord, headers: &[String]) -> CommandLine {
+pub(super) fn command(call: &Call, record: &ProducerRecord, headers: &[String]) -> CommandLine {
     let mut saved = json!({});
     for (name, bytes) in [("key", record.key.as_deref()), ("payload", record.value.as_deref())] {
         match as_base64(bytes) {

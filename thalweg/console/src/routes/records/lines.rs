@@ -17,7 +17,7 @@ use super::scan::{BYTES_BUDGET, TIME_BUDGET, TIME_MAX, too_slow};
 use crate::error::Result;
 
 #[derive(Default)]
-pub struct Lines {
+pub(super) struct Lines {
     pub text: Vec<u8>,
     pub count: u64,
     scanned_bytes: u64,
@@ -25,7 +25,7 @@ pub struct Lines {
 
 impl Lines {
     /// Reads at most `limit` matches, and moves the start of each range past the records that it has examined.
-    pub async fn read(
+    pub(super) async fn read(
         consumer: &mut Consumer,
         topic: &str,
         filter: &mut Filter,

@@ -29,14 +29,14 @@ use self::filter::Filter;
 use self::lines::Lines;
 use self::page::{Direction, Page};
 use self::scan::{PENDING, Scan};
-pub use self::search::parse_cursor;
+pub(super) use self::search::parse_cursor;
 use self::search::{Bounds, Search, cursor_text, remaining};
 use super::flags;
 use crate::call::{Call, Reply};
 use crate::error::{ApiError, Result};
 
 /// Reads forward from `from`, or without it backward from the end.
-pub async fn consume(call: &mut Call) -> Result<Reply> {
+pub(super) async fn consume(call: &mut Call) -> Result<Reply> {
     let (mut search, mut notes) = (read_search(call)?, Notes::new());
     let limit = call.parameters.parsed("limit")?.unwrap_or(LIMIT);
     let mut since = parse_cursor(call.parameters.text("since")?)?;
@@ -99,7 +99,7 @@ pub async fn consume(call: &mut Call) -> Result<Reply> {
 }
 
 /// Reads forward, up to the ends that the first step has found.
-pub async fn download(call: &mut Call) -> Result<Reply> {
+pub(super) async fn download(call: &mut Call) -> Result<Reply> {
     let (mut search, mut notes) = (read_search(call)?, Notes::new());
     let limit = call.parameters.parsed::<u64>("limit")?;
     let mut until = parse_cursor(call.parameters.text("until")?)?;
@@ -196,7 +196,7 @@ async fn mark_open(client: &Client, topic: &str, records: &mut [Value]) {
     }
 }
 
-pub async fn produce(call: &mut Call) -> Result<Reply> {
+pub(super) async fn produce(call: &mut Call) -> Result<Reply> {
     let parameters = &mut call.parameters;
     let (topic, partition) = (parameters.required("topic")?, parameters.parsed::<i32>("partition")?);
     let (key, value, headers) = (parameters.text("key")?, parameters.text("value")?, parameters.list("header")?);

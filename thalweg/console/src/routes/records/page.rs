@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction {
+pub(super) enum Direction {
     Forward,
     Backward,
 }
 
-pub struct Page<T> {
+pub(super) struct Page<T> {
     direction: Direction,
     limit: usize,
     /// By partition: the offsets that this page does not cover.
@@ -20,19 +20,19 @@ pub struct Page<T> {
     found: BTreeMap<i32, Vec<Found<T>>>,
 }
 
-pub struct Found<T> {
+pub(super) struct Found<T> {
     pub offset: i64,
     pub time_ms: i64,
     pub record: T,
 }
 
 impl<T> Page<T> {
-    pub fn new(direction: Direction, limit: usize, unread: BTreeMap<i32, Range<i64>>) -> Page<T> {
+    pub(super) fn new(direction: Direction, limit: usize, unread: BTreeMap<i32, Range<i64>>) -> Page<T> {
         Page { direction, limit, unread, found: BTreeMap::new() }
     }
 
     /// The next `count` offsets to read.
-    pub fn window(&self, partition: i32, count: i64) -> Range<i64> {
+    pub(super) fn window(&self, partition: i32, count: i64) -> Range<i64> {
         let Range { start, end } = self.unread[&partition];
         match self.direction {
             Direction::Forward => start..end.min(start.saturating_add(count)),
@@ -41,7 +41,7 @@ impl<T> Page<T> {
     }
 
     /// Adds the matches of a window, in offset order. It is enough to pass the first `limit + 1` in reading direction.
-    pub fn add(&mut self, partition: i32, window: &Range<i64>, mut matches: Vec<Found<T>>) {
+    pub(super) fn add(&mut self, partition: i32, window: &Range<i64>, mut matches: Vec<Found<T>>) {
         if self.direction == Direction::Backward {
             matches.reverse();
         }
@@ -52,7 +52,7 @@ impl<T> Page<T> {
     }
 
     /// Drops the records beyond the limit. Returns their partitions, which need no further reading.
-    pub fn trim(&mut self) -> Vec<i32> {
+    pub(super) fn trim(&mut self) -> Vec<i32> {
         let excess = self.found.values().map(Vec::len).sum::<usize>().saturating_sub(self.limit);
         let mut partitions = Vec::new();
         for _ in 0..excess {
@@ -64,7 +64,7 @@ impl<T> Page<T> {
     }
 
     /// In reading direction.
-    pub fn take_records(&mut self) -> Vec<T> {
+    pub(super) fn take_records(&mut self) -> Vec<T> {
         let mut records: Vec<T> = std::iter::from_fn(|| Some(self.pop_last()?.1.record)).collect();
         records.reverse();
         records

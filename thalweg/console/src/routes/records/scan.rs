@@ -15,7 +15,7 @@ use super::filter::{Filter, Match, cost_bytes};
 use super::page::{Direction, Found, Page};
 use crate::error::{ApiError, Result};
 
-pub struct Scan<'a> {
+pub(super) struct Scan<'a> {
     pub topic: &'a str,
     pub direction: Direction,
     pub limit: usize,
@@ -27,7 +27,7 @@ pub struct Scan<'a> {
 }
 
 #[derive(Default)]
-pub struct Scanned {
+pub(super) struct Scanned {
     pub record_count: u64,
     pub bytes: u64,
     /// The budget ended the scan.
@@ -44,7 +44,7 @@ struct Window {
 
 impl Scan<'_> {
     /// The first consumer reads the stable offsets with `read_committed`, and the second the others.
-    pub async fn fill(&mut self, consumers: &mut [Consumer; 2], page: &mut Page<Value>) -> Result<Scanned> {
+    pub(super) async fn fill(&mut self, consumers: &mut [Consumer; 2], page: &mut Page<Value>) -> Result<Scanned> {
         let (started, mut scanned) = (Instant::now(), Scanned::default());
         let unread = page.unread.iter().filter(|(_, range)| !range.is_empty());
         let first_count = (self.limit / unread.clone().count().max(1) + 1) as i64;
@@ -171,7 +171,7 @@ impl Window {
     }
 }
 
-pub fn too_slow() -> ApiError {
+pub(super) fn too_slow() -> ApiError {
     ApiError::unavailable("the leaders sent too few records in time; check the cluster's health")
 }
 
@@ -217,13 +217,13 @@ fn record_value(partition: i32, record: &Record, found: &Match, bytes_max: usize
 }
 
 /// The state of a transaction at or above the last stable offset, unless it is known to be open.
-pub const PENDING: &str = "pending";
+pub(super) const PENDING: &str = "pending";
 const PARTITIONS_AT_ONCE: usize = 16;
 /// No further window is started after either budget is spent.
-pub const TIME_BUDGET: Duration = Duration::from_secs(3);
-pub const BYTES_BUDGET: u64 = 64 << 20;
+pub(super) const TIME_BUDGET: Duration = Duration::from_secs(3);
+pub(super) const BYTES_BUDGET: u64 = 64 << 20;
 /// Unfinished windows are dropped at this time.
-pub const TIME_MAX: Duration = Duration::from_secs(10);
+pub(super) const TIME_MAX: Duration = Duration::from_secs(10);
 /// For the windows of all partitions that are read at once, if that leaves each at least [`WINDOW_BYTES`].
 const ROUND_BYTES: u64 = 16 << 20;
 const WINDOW_BYTES: u64 = 2 << 20;

@@ -16,9 +16,9 @@ use crate::call::Call;
 use crate::error::{ApiError, Result};
 
 /// An offset for each partition.
-pub type Cursor = BTreeMap<i32, i64>;
+pub(super) type Cursor = BTreeMap<i32, i64>;
 
-pub struct Search {
+pub(super) struct Search {
     pub topic: String,
     pub partition: Option<i32>,
     pub from: Option<Position>,
@@ -28,7 +28,7 @@ pub struct Search {
     pub cursor: Cursor,
 }
 
-pub struct Bounds {
+pub(super) struct Bounds {
     pub log_start: i64,
     /// From the search's position to the end.
     pub offsets: Range<i64>,
@@ -36,7 +36,7 @@ pub struct Bounds {
 
 impl Search {
     /// For each of its partitions that has a leader.
-    pub async fn bounds(&self, client: &Client, notes: &mut Notes) -> Result<BTreeMap<TopicPartition, Bounds>> {
+    pub(super) async fn bounds(&self, client: &Client, notes: &mut Notes) -> Result<BTreeMap<TopicPartition, Bounds>> {
         let partitions = self.led_partitions(client, notes).await?;
         let isolation = if self.is_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
         let logs = LogOffsets::ask(client, &partitions, self.from.unwrap_or(Position::Earliest), isolation).await?;
@@ -75,7 +75,7 @@ impl Search {
     }
 
     /// Without `stops_at_end`, the command waits for new records.
-    pub fn command(&self, call: &Call, from: Position, stops_at_end: bool, is_decoded: bool) -> String {
+    pub(super) fn command(&self, call: &Call, from: Position, stops_at_end: bool, is_decoded: bool) -> String {
         let start = match from {
             Position::Earliest => "beginning".to_owned(),
             Position::Latest | Position::By(0..) => "end".to_owned(),
@@ -96,16 +96,16 @@ impl Search {
 }
 
 /// The number of offsets in the ranges.
-pub fn remaining(unread: &BTreeMap<i32, Range<i64>>) -> i64 {
+pub(super) fn remaining(unread: &BTreeMap<i32, Range<i64>>) -> i64 {
     unread.values().map(|range| range.end.saturating_sub(range.start).max(0)).fold(0, i64::saturating_add)
 }
 
 /// A cursor is JSON inside a string, so that JavaScript does not round its offsets.
-pub fn parse_cursor(text: Option<String>) -> Result<Cursor> {
+pub(crate) fn parse_cursor(text: Option<String>) -> Result<Cursor> {
     serde_json::from_str(text.as_deref().unwrap_or("{}"))
         .map_err(|_| ApiError::invalid("cursor, since and until take the cursor and ends of an earlier response"))
 }
 
-pub fn cursor_text(cursor: &Cursor) -> String {
+pub(super) fn cursor_text(cursor: &Cursor) -> String {
     json!(cursor).to_string()
 }

@@ -17,7 +17,7 @@ use crate::call::{Call, Reply};
 use crate::error::{ApiError, Result};
 
 /// One page of subjects, each with its latest version or the one that has `id`.
-pub async fn subjects(call: &mut Call) -> Result<Reply> {
+pub(super) async fn subjects(call: &mut Call) -> Result<Reply> {
     let parameters = &mut call.parameters;
     let (topic, id) = (parameters.text("topic")?, parameters.parsed::<i32>("id")?);
     let contains = parameters.text("contains")?.unwrap_or_default().to_lowercase();
@@ -83,7 +83,7 @@ async fn summary(client: &Client, subject: &str, version: Version) -> client::Re
     }))
 }
 
-pub async fn subject(call: &mut Call) -> Result<Reply> {
+pub(super) async fn subject(call: &mut Call) -> Result<Reply> {
     let (subject, version) = (call.parameters.required("subject")?, call.parameters.parsed::<Version>("version")?);
     call.parameters.finish()?;
     let (client, mut notes) = (call.schemas.client_for(&subject)?, Notes::new());
@@ -122,7 +122,7 @@ pub async fn subject(call: &mut Call) -> Result<Reply> {
     Ok(line.reply(data, notes))
 }
 
-pub async fn diff(call: &mut Call) -> Result<Reply> {
+pub(super) async fn diff(call: &mut Call) -> Result<Reply> {
     let subject = call.parameters.required("subject")?;
     let (from, to) = (call.parameters.parsed::<Version>("from")?, call.parameters.parsed::<Version>("to")?);
     call.parameters.finish()?;
@@ -136,7 +136,7 @@ pub async fn diff(call: &mut Call) -> Result<Reply> {
 }
 
 /// A dry run checks the schema, and returns a version and an id only if the subject already has it.
-pub async fn register(call: &mut Call) -> Result<Reply> {
+pub(super) async fn register(call: &mut Call) -> Result<Reply> {
     let parameters = &mut call.parameters;
     let (subject, text) = (parameters.required("subject")?, parameters.required("schema")?);
     let (format, references) =

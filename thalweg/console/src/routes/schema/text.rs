@@ -12,7 +12,7 @@ use thalweg_schema_registry::client::{Definition, Reference};
 use crate::error::{ApiError, Result};
 
 #[derive(Debug, PartialEq, Serialize)]
-pub struct Line {
+pub(super) struct Line {
     /// `added`, `removed` or `same`.
     change: &'static str,
     text: String,
@@ -20,7 +20,7 @@ pub struct Line {
 
 /// # Errors
 /// An outside registry holds a text above the limit.
-pub fn readable(definition: &Definition) -> Result<String> {
+pub(super) fn readable(definition: &Definition) -> Result<String> {
     let text = &definition.text;
     if text.len() > TEXT_BYTES_MAX {
         let message = format!("the schema has {} bytes, and the console shows at most {TEXT_BYTES_MAX}", text.len());
@@ -31,7 +31,7 @@ pub fn readable(definition: &Definition) -> Result<String> {
 }
 
 /// Groups of changed lines, with the lines around them.
-pub fn differences(old: &Definition, new: &Definition, notes: &mut Notes) -> Result<Vec<Vec<Line>>> {
+pub(super) fn differences(old: &Definition, new: &Definition, notes: &mut Notes) -> Result<Vec<Vec<Line>>> {
     let (old, new) = (with_references(old)?, with_references(new)?);
     let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
     let deadline = Some(Instant::now() + DIFF_TIME_MAX);

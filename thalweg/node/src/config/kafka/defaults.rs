@@ -9,14 +9,14 @@ use thalweg_broker::config::security::Protocol;
 use crate::node::config::{Advertise, NodeConfig, Role, node_tls};
 
 /// Whether the node has both roles and knows of no other node.
-pub fn is_alone(config: &NodeConfig) -> bool {
+pub(super) fn is_alone(config: &NodeConfig) -> bool {
     let has_others =
         config.coordinator.peers.len() > 1 || !config.broker.coordinators.is_empty() || config.join.join.is_some();
     config.has_role(Role::Broker) && config.has_role(Role::Coordinator) && !has_others
 }
 
 /// Whether the inter-broker listener is secured and the node has no certificate, so that no other broker can join it.
-pub fn is_closed_to_brokers(config: &NodeConfig) -> bool {
+pub(super) fn is_closed_to_brokers(config: &NodeConfig) -> bool {
     // The caller reports invalid settings.
     let Ok(properties) = config.parsed_properties() else { return false };
     let listeners = config.ordered_listeners(&properties).unwrap_or_default();
@@ -26,12 +26,12 @@ pub fn is_closed_to_brokers(config: &NodeConfig) -> bool {
 }
 
 /// Whether the only voter is named by a loopback address.
-pub fn has_local_quorum(config: &NodeConfig) -> bool {
+pub(super) fn has_local_quorum(config: &NodeConfig) -> bool {
     matches!(&config.coordinator.peers[..], [only] if only.contains("@localhost:") || only.contains("@127.0.0.1:"))
 }
 
 /// Advertises `localhost` to clients from `hosts`, on each listener without an advertised address.
-pub fn advertise_localhost(config: &mut NodeConfig, hosts: &[IpAddr]) {
+pub(super) fn advertise_localhost(config: &mut NodeConfig, hosts: &[IpAddr]) {
     // The caller reports invalid listeners.
     for listener in config.listeners().unwrap_or_default() {
         let (address, is_given) =

@@ -15,7 +15,7 @@ use super::Settings;
 use crate::node::config::environment::image_root;
 
 /// The container of this process.
-pub struct Image {
+pub(super) struct Image {
     root: PathBuf,
     mount_points: Vec<PathBuf>,
     /// Bitnami's image copies the files of this folder over its own.
@@ -23,7 +23,7 @@ pub struct Image {
 }
 
 /// A `server.properties` at one of the paths where Kafka's images read it.
-pub struct MountedFile {
+pub(super) struct MountedFile {
     pub path: PathBuf,
     pub settings: io::Result<Settings>,
     /// Bitnami's image ignores its variables if it has such a file. In the others they override the file.
@@ -32,7 +32,7 @@ pub struct MountedFile {
 
 impl Image {
     /// `None` outside the image, where the same paths belong to an installed Kafka.
-    pub fn of(environment: &BTreeMap<String, String>) -> Option<Image> {
+    pub(super) fn of(environment: &BTreeMap<String, String>) -> Option<Image> {
         let root = image_root(environment)?;
         let table = fs::read(root.join("proc/self/mountinfo")).unwrap_or_default();
         let table = String::from_utf8_lossy(&table);
@@ -49,7 +49,7 @@ impl Image {
     }
 
     /// The files that exist, or whose folder cannot be read, in order of precedence.
-    pub fn config_files(&self) -> Vec<MountedFile> {
+    pub(super) fn config_files(&self) -> Vec<MountedFile> {
         let bitnami = [self.bitnami_config_dir.clone(), self.root.join("opt/bitnami/kafka/conf")];
         let bitnami = bitnami.map(|dir| (dir.join("server.properties"), true));
         let others = CONFIG_FILES.map(|path| (within(&self.root, path), false));
@@ -62,24 +62,24 @@ impl Image {
     }
 
     /// The JAAS files that Bitnami's image reads without a JVM option.
-    pub fn jaas_files(&self) -> Vec<PathBuf> {
+    pub(super) fn jaas_files(&self) -> Vec<PathBuf> {
         self.bitnami_files("kafka_jaas.conf").collect()
     }
 
     /// The files of this relative path that Bitnami's image would have in its configuration folder, in order of precedence.
-    pub fn bitnami_files(&self, name: &str) -> impl Iterator<Item = PathBuf> {
+    pub(super) fn bitnami_files(&self, name: &str) -> impl Iterator<Item = PathBuf> {
         let others = BITNAMI_DIRS.into_iter().chain(["/bitnami/kafka/conf"]).map(|dir| self.path(dir));
         let dirs = [self.bitnami_config_dir.clone()].into_iter().chain(others);
         dirs.map(move |dir| dir.join(name)).filter(|path| may_exist(path))
     }
 
     /// `path`, or the mounted file that Bitnami's image would copy there.
-    pub fn locate(&self, path: &Path) -> PathBuf {
+    pub(super) fn locate(&self, path: &Path) -> PathBuf {
         let name = self.in_bitnami(path).and_then(Path::to_str).filter(|_| !may_exist(path));
         name.and_then(|name| self.bitnami_files(name).next()).unwrap_or_else(|| path.to_owned())
     }
 
-    pub fn is_absent_from_bitnami(&self, path: &Path) -> bool {
+    pub(super) fn is_absent_from_bitnami(&self, path: &Path) -> bool {
         self.in_bitnami(path).is_some() && !may_exist(path)
     }
 
@@ -89,29 +89,29 @@ impl Image {
     }
 
     /// An absolute path of the container.
-    pub fn path(&self, path: &str) -> PathBuf {
+    pub(super) fn path(&self, path: &str) -> PathBuf {
         within(&self.root, path)
     }
 
     /// The data directories on volumes that the user mounted: those that Kafka's settings name, those of Kafka's images, and our
     /// own. That is last, because [`is_anonymous`] may miss a volume that the engine removes with the container.
-    pub fn volumes(&self, named: impl IntoIterator<Item = PathBuf>) -> Vec<PathBuf> {
+    pub(super) fn volumes(&self, named: impl IntoIterator<Item = PathBuf>) -> Vec<PathBuf> {
         let own = Some(within(&self.root, OWN_DIR)).filter(|dir| self.mount_points.contains(dir));
         let usual = DATA_DIRS.map(|dir| within(&self.root, dir));
         named.into_iter().chain(usual).chain(own).filter(|dir| self.is_on_volume(dir)).collect()
     }
 
-    pub fn is_on_volume(&self, dir: &Path) -> bool {
+    pub(super) fn is_on_volume(&self, dir: &Path) -> bool {
         self.mount_points.iter().any(|point| dir.starts_with(point))
     }
 
     /// The mount point of a directory of [`Image::volumes`].
-    pub fn mount_point<'a>(&self, dir: &'a Path) -> &'a Path {
+    pub(super) fn mount_point<'a>(&self, dir: &'a Path) -> &'a Path {
         dir.ancestors().find(|path| self.mount_points.iter().any(|point| point == path)).unwrap_or(dir)
     }
 
     /// A folder with Kafka's data at `dir` or, for wurstmeister's and Debezium's images, beside it.
-    pub fn kafka_data(&self, dir: &Path) -> Option<PathBuf> {
+    pub(super) fn kafka_data(&self, dir: &Path) -> Option<PathBuf> {
         let parent =
             dir.parent().filter(|parent| ["kafka", "kafka/data"].iter().any(|path| *parent == self.root.join(path)));
         let siblings = parent.and_then(|parent| fs::read_dir(parent).ok()).into_iter().flatten().flatten();
@@ -123,7 +123,7 @@ impl Image {
     ///
     /// Docker forwards them from the network's gateway, Docker Desktop also from the gateway of its virtual machine, and
     /// rootless Podman from the container's own address.
-    pub fn host_addresses(&self) -> Vec<IpAddr> {
+    pub(super) fn host_addresses(&self) -> Vec<IpAddr> {
         let routes = fs::read_to_string(self.root.join("proc/net/route")).unwrap_or_default();
         let gateway = routes.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
             [_, "00000000", gateway, ..] => u32::from_str_radix(gateway, 16).ok().filter(|bits| *bits != 0),
@@ -140,13 +140,13 @@ impl Image {
 }
 
 /// The IPv4 addresses besides loopback. A container on the host's network also has that of the engine's bridge.
-pub fn own_addresses() -> Vec<IpAddr> {
+pub(super) fn own_addresses() -> Vec<IpAddr> {
     let addresses = thalweg_broker::interfaces().into_iter().map(|interface| interface.address);
     addresses.filter(|address| address.is_ipv4() && !address.is_loopback()).collect()
 }
 
 /// Fails if this user can neither write to `dir` nor create it. Kafka's images run as other users than ours.
-pub fn check_writable(dir: &Path) -> Result<()> {
+pub(super) fn check_writable(dir: &Path) -> Result<()> {
     let Some((existing, metadata)) = dir.ancestors().find_map(|path| Some((path, path.metadata().ok()?))) else {
         return Ok(());
     };

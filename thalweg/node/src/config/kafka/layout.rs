@@ -12,13 +12,13 @@ use crate::node::config::{Listen, NodeConfig, Role};
 
 /// `NAME://HOST:PORT`. The name is in upper case and the host may be empty.
 #[derive(Clone)]
-pub struct Endpoint {
+pub(super) struct Endpoint {
     pub name: String,
     pub host: String,
     pub port: u16,
 }
 
-pub fn apply(settings: &Settings, config: &mut NodeConfig) -> Result<()> {
+pub(super) fn apply(settings: &Settings, config: &mut NodeConfig) -> Result<()> {
     if settings.value("process.roles").is_some() {
         let role = |name| match name {
             "broker" => Ok(Role::Broker),
@@ -171,7 +171,7 @@ fn service_names(settings: &Settings) -> Result<Vec<String>> {
     Ok(advertised.into_iter().map(|one| one.host).collect())
 }
 
-pub fn endpoints(settings: &Settings, key: &str) -> Result<Vec<Endpoint>> {
+pub(super) fn endpoints(settings: &Settings, key: &str) -> Result<Vec<Endpoint>> {
     let parse = |text| Endpoint::parse(text).with_context(|| format!("{key} has '{text}'; write NAME://HOST:PORT"));
     settings.list(key).map(parse).collect()
 }
@@ -203,4 +203,4 @@ impl Endpoint {
     }
 }
 
-pub const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+pub(super) const PROTOCOL_MAP: &str = "listener.security.protocol.map";

@@ -46,7 +46,7 @@ struct Listener {
 }
 
 /// The kind of file that `--config` names.
-pub enum ConfigFile {
+pub(super) enum ConfigFile {
     None,
     Toml,
     Kafka(Settings),
@@ -79,7 +79,7 @@ pub struct Import {
 }
 
 /// Applies the image's defaults to `config`, then Kafka's settings, and then the other `overrides`.
-pub fn import(
+pub(super) fn import(
     file: ConfigFile,
     environment: &BTreeMap<String, String>,
     mut overrides: Overrides,

@@ -10,7 +10,7 @@ use super::layout::{Endpoint, PROTOCOL_MAP, endpoints};
 /// Adds the controller listener's name and the node's id if they follow from the voters.
 ///
 /// `variables`: those of the container, if they configure the node.
-pub fn complete(settings: &mut Settings, variables: Option<&BTreeMap<String, String>>) {
+pub(super) fn complete(settings: &mut Settings, variables: Option<&BTreeMap<String, String>>) {
     let voters = voters(settings);
     // The caller reports invalid listeners.
     let listeners = endpoints(settings, "listeners").unwrap_or_default();
@@ -40,7 +40,7 @@ pub fn complete(settings: &mut Settings, variables: Option<&BTreeMap<String, Str
 
 /// Moves the secured controller listener of a lone node to loopback, because the coordinator has neither SASL nor key stores.
 /// Returns a warning if it did.
-pub fn make_private(settings: &mut Settings) -> Option<String> {
+pub(super) fn make_private(settings: &mut Settings) -> Option<String> {
     let [only] = &voters(settings)[..] else { return None };
     let (_, port) = settings.own_voter_port().zip(settings.controller_port())?;
     let listener = settings.listeners().into_iter().find(|one| one.is_controller)?;

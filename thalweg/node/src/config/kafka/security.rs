@@ -34,7 +34,7 @@ impl DroppedSetting {
 }
 
 /// `applied` are the settings that the node uses.
-pub fn in_file(file: &MountedFile, applied: &Settings) -> Option<DroppedSetting> {
+pub(super) fn in_file(file: &MountedFile, applied: &Settings) -> Option<DroppedSetting> {
     let settings = match &file.settings {
         Ok(settings) => settings,
         Err(error) => return Some(DroppedSetting::unreadable(&file.path, error)),
@@ -47,7 +47,7 @@ pub fn in_file(file: &MountedFile, applied: &Settings) -> Option<DroppedSetting>
     (!keys.is_empty()).then(|| DroppedSetting::new(&format!("{} in {path}", keys.join(", ")), &remedy))
 }
 
-pub fn in_variables(variables: &Variables, are_used: bool, applied: &Settings) -> Vec<DroppedSetting> {
+pub(super) fn in_variables(variables: &Variables, are_used: bool, applied: &Settings) -> Vec<DroppedSetting> {
     let dropped = variables.all.iter().filter(|one| is_dropped(&one.key, &one.value, applied));
     let (unknown, known): (Vec<String>, Vec<String>) =
         dropped.map(|one| one.name.clone()).partition(|name| variables.unknown.contains(name));
@@ -69,7 +69,7 @@ pub fn in_variables(variables: &Variables, are_used: bool, applied: &Settings) -
 }
 
 /// For a node that does not follow the default of Bitnami's image.
-pub fn in_bitnami_defaults(variables: &Variables, applied: &Settings) -> Option<DroppedSetting> {
+pub(super) fn in_bitnami_defaults(variables: &Variables, applied: &Settings) -> Option<DroppedSetting> {
     let has_tls = variables.names.iter().any(|name| matches_any("KAFKA_CFG_*SSL_KEYSTORE_LOCATION", name));
     let what = "client certificates, which Bitnami's image requires by default";
     (has_tls && !applied.0.keys().any(|key| key.ends_with("ssl.client.auth")))
@@ -88,7 +88,7 @@ fn embedded_settings(text: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// `--listen` replaces all of Kafka's listeners, and a protocol belongs to a listener's name.
-pub fn in_replaced_listeners(applied: &Settings, flags: &[Listen]) -> Option<DroppedSetting> {
+pub(super) fn in_replaced_listeners(applied: &Settings, flags: &[Listen]) -> Option<DroppedSetting> {
     // The caller reports an invalid map.
     let protocols = Properties::parse(applied.value(PROTOCOL_MAP).map(|map| (PROTOCOL_MAP, map))).ok()?;
     let is_open = |name: &str| Protocol::of(&protocols, &name.to_ascii_uppercase()) == Protocol::Plaintext;
@@ -105,7 +105,7 @@ pub fn in_replaced_listeners(applied: &Settings, flags: &[Listen]) -> Option<Dro
     Some(DroppedSetting::new(&format!("those of the listener {name}, which --listen replaces"), &remedy))
 }
 
-pub fn is_wanted(settings: &Settings) -> bool {
+pub(super) fn is_wanted(settings: &Settings) -> bool {
     settings.0.iter().any(|(key, value)| asks_for_security(key, value))
 }
 

@@ -17,7 +17,7 @@ use super::{ConfigFile, FromKafka, Import, Settings, Variables};
 use crate::node::config::{NodeConfig, Overrides};
 
 /// Everything that may configure the node.
-pub struct Sources {
+pub(super) struct Sources {
     pub file: ConfigFile,
     variables: Variables,
     pub image: Option<Image>,
@@ -34,7 +34,7 @@ pub struct Sources {
 /// A node keeps the choices of its first start, each as a file in its data directory. Otherwise an upgrade could apply settings
 /// that were ignored before, or one added flag could drop all of them.
 #[derive(Clone, Debug, Default)]
-pub struct Choices {
+pub(super) struct Choices {
     pub uses_variables: bool,
     pub mounted_file: Option<PathBuf>,
     pub advertises_localhost: bool,
@@ -46,7 +46,7 @@ pub struct Choices {
 
 impl Sources {
     /// `explicit` is without the image's defaults, and `config` has them.
-    pub fn find(
+    pub(super) fn find(
         file: ConfigFile,
         environment: &BTreeMap<String, String>,
         explicit: &Overrides,
@@ -112,7 +112,7 @@ impl Sources {
     }
 
     /// The file's settings, under the variables.
-    pub fn settings(&self) -> Result<Settings> {
+    pub(super) fn settings(&self) -> Result<Settings> {
         let mut settings = match (&self.file, self.applied_file()) {
             (ConfigFile::Kafka(settings), _) => settings.clone(),
             (_, Some(MountedFile { path, settings, .. })) => {
@@ -147,7 +147,11 @@ impl Sources {
     }
 
     /// Adds the stores, passwords and users that Kafka's images find outside of the properties.
-    pub fn apply_secrets(&mut self, settings: &mut Settings, environment: &BTreeMap<String, String>) -> Result<()> {
+    pub(super) fn apply_secrets(
+        &mut self,
+        settings: &mut Settings,
+        environment: &BTreeMap<String, String>,
+    ) -> Result<()> {
         if !settings.0.is_empty() {
             self.secrets = secrets::apply(settings, environment, self.image.as_ref(), &self.choices)?;
             self.variables.mark_known(&self.secrets.known_variables);
@@ -156,7 +160,7 @@ impl Sources {
     }
 
     /// Describes what is applied and what is not. `applied` is the result of [`Sources::settings`].
-    pub fn report(
+    pub(super) fn report(
         &self,
         applied: &Settings,
         environment: &BTreeMap<String, String>,
@@ -239,7 +243,7 @@ impl Sources {
     }
 }
 
-pub fn unreadable(path: &Path, error: &io::Error) -> anyhow::Error {
+pub(super) fn unreadable(path: &Path, error: &io::Error) -> anyhow::Error {
     let remedy = match error.kind() {
         io::ErrorKind::PermissionDenied => "; make it readable, or set the service's `user:` to its owner",
         _ => "",
@@ -247,7 +251,7 @@ pub fn unreadable(path: &Path, error: &io::Error) -> anyhow::Error {
     anyhow!("cannot read {}: {error}{remedy}", path.display())
 }
 
-pub fn holds_node(data_dir: &Path) -> bool {
+pub(super) fn holds_node(data_dir: &Path) -> bool {
     !data_dir.as_os_str().is_empty() && ["coordinator", "logs"].iter().any(|name| data_dir.join(name).exists())
 }
 
@@ -273,7 +277,7 @@ impl Choices {
         }
     }
 
-    pub fn store(&self, data_dir: &Path) -> io::Result<()> {
+    pub(super) fn store(&self, data_dir: &Path) -> io::Result<()> {
         let path = self.mounted_file.as_ref().map(|path| path.display().to_string());
         let markers = [
             (FIRST_START, self.is_first_start.then_some(FIRST_START_TEXT)),

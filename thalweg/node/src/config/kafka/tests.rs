@@ -143,10 +143,10 @@ fn a_node_keeps_the_choice_of_its_first_start() {
 }
 
 /// The files that the image would see.
-pub struct Container(tempfile::TempDir);
+pub(super) struct Container(tempfile::TempDir);
 
 impl Container {
-    pub fn new(mount_points: &[&str]) -> Container {
+    pub(super) fn new(mount_points: &[&str]) -> Container {
         let container = Container(tempfile::tempdir().unwrap());
         let line = |source: &str, point: &str| format!("2 1 8:1 {source} {point} rw - ext4 /dev/sda1 rw");
         let mounts = ["/", "/tmp"].iter().chain(mount_points);
@@ -158,11 +158,11 @@ impl Container {
         container
     }
 
-    pub fn path(&self, path: &str) -> PathBuf {
+    pub(super) fn path(&self, path: &str) -> PathBuf {
         self.0.path().join(path)
     }
 
-    pub fn write(&self, path: &str, text: &str) {
+    pub(super) fn write(&self, path: &str, text: &str) {
         std::fs::create_dir_all(self.path(path).parent().unwrap()).unwrap();
         std::fs::write(self.path(path), text).unwrap();
     }
@@ -187,7 +187,7 @@ impl Container {
     }
 
     /// Leaves a node's files behind. Returns its configuration and warnings.
-    pub fn start(&self, variables: &str) -> Result<(NodeConfig, String)> {
+    pub(super) fn start(&self, variables: &str) -> Result<(NodeConfig, String)> {
         let (config, import) = self.load_with(variables, Overrides::default())?;
         import.prepare_start(&config.data_dir)?;
         std::fs::create_dir_all(config.data_dir.join("coordinator"))?;
@@ -195,7 +195,7 @@ impl Container {
         Ok((config, import.warnings.join("\n")))
     }
 
-    pub fn refusal(&self, variables: &str) -> String {
+    pub(super) fn refusal(&self, variables: &str) -> String {
         self.start(variables).map(drop).expect_err(variables).to_string()
     }
 }

@@ -6,7 +6,7 @@ use super::Settings;
 
 /// The nodes with which a broker that had `zookeeper.connect` forms its cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Cluster {
+pub(super) enum Cluster {
     Alone,
     /// Those that the settings or flags name.
     Named,
@@ -18,7 +18,11 @@ pub enum Cluster {
 ///
 /// # Errors
 /// The broker seems to be one of several, and nothing names the others.
-pub fn replace_connect(settings: &mut Settings, has_coordinators: bool, may_infer: bool) -> Result<Option<Cluster>> {
+pub(super) fn replace_connect(
+    settings: &mut Settings,
+    has_coordinators: bool,
+    may_infer: bool,
+) -> Result<Option<Cluster>> {
     if settings.0.remove("zookeeper.connect").is_none_or(|address| address.is_empty()) {
         return Ok(None);
     }
@@ -53,7 +57,7 @@ pub fn replace_connect(settings: &mut Settings, has_coordinators: bool, may_infe
 
 /// What to tell a broker that looks like one of three, but has neither a quorum nor `zookeeper.connect`. Users remove that
 /// together with ZooKeeper's service.
-pub fn missing_voters(settings: &Settings) -> Option<String> {
+pub(super) fn missing_voters(settings: &Settings) -> Option<String> {
     let has_quorum = settings.0.keys().any(|key| QUORUM.contains(&key.as_str()));
     let voters = inferred_voters(settings).filter(|_| !has_quorum)?;
     Some(format!(
@@ -94,7 +98,7 @@ fn replica_count_above(count: i32, settings: &Settings) -> Option<&'static str> 
 }
 
 /// Replaces `host.name`, `port`, `advertised.host.name` and `advertised.port`. As in Kafka 2.8, listeners override them.
-pub fn replace_host_and_port(settings: &mut Settings) {
+pub(super) fn replace_host_and_port(settings: &mut Settings) {
     let [host, port, advertised_host, advertised_port] =
         HOST_AND_PORT.map(|key| settings.0.remove(key).filter(|value| !value.is_empty()));
     let port = port.filter(|port| port != "9092");
@@ -117,7 +121,7 @@ pub fn replace_host_and_port(settings: &mut Settings) {
 }
 
 impl Cluster {
-    pub fn warning(self, settings: &Settings) -> String {
+    pub(super) fn warning(self, settings: &Settings) -> String {
         match self {
             Cluster::Alone => format!(
                 "Thalweg does not use ZooKeeper, and this broker is a cluster of its own. {}",
@@ -146,7 +150,7 @@ fn advice_for_several(settings: &Settings) -> String {
 }
 
 /// Brokers often serve clients on the ports from 9092 up.
-pub const UNUSUAL_PORT: u16 = 9190;
+pub(super) const UNUSUAL_PORT: u16 = 9190;
 
 const QUORUM: [&str; 2] = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
 

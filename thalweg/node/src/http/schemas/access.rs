@@ -12,18 +12,18 @@ use super::authorizer::LiveBrokers;
 
 /// The source of a node's knowledge of the cluster.
 #[derive(Clone)]
-pub enum Metadata {
+pub(super) enum Metadata {
     Broker(Arc<Services>),
     /// On a node without a broker.
     Coordinator(Weak<Shared>),
 }
 
 impl Metadata {
-    pub fn services(&self) -> Option<&Arc<Services>> {
+    pub(super) fn services(&self) -> Option<&Arc<Services>> {
         if let Metadata::Broker(services) = self { Some(services) } else { None }
     }
 
-    pub fn cluster_id(&self) -> Option<String> {
+    pub(super) fn cluster_id(&self) -> Option<String> {
         match self {
             Metadata::Broker(services) => {
                 Some(services.next_image().cluster_id.to_string()).filter(|id| !id.is_empty())
@@ -35,13 +35,13 @@ impl Metadata {
     }
 
     /// `None` on a node with a broker.
-    pub fn remote_brokers(&self) -> Option<LiveBrokers> {
+    pub(super) fn remote_brokers(&self) -> Option<LiveBrokers> {
         let Metadata::Coordinator(shared) = self else { return None };
         Some(shared.upgrade().map(|shared| LiveBrokers::of(shared.machine().state())).unwrap_or_default())
     }
 
     /// Whether this node does not know yet if the registry may be open.
-    pub fn is_undecided(&self) -> bool {
+    pub(super) fn is_undecided(&self) -> bool {
         self.services().is_some_and(|services| SchemaAccess::is_undecided(services))
     }
 
@@ -49,7 +49,12 @@ impl Metadata {
     ///
     /// # Errors
     /// The user may not use the registry at all.
-    pub fn console_user(&self, user: Option<&str>, groups: Option<&Groups>, host: IpAddr) -> Result<Caller, String> {
+    pub(super) fn console_user(
+        &self,
+        user: Option<&str>,
+        groups: Option<&Groups>,
+        host: IpAddr,
+    ) -> Result<Caller, String> {
         if self.is_undecided() {
             return Err(STARTING.to_owned());
         }
@@ -66,7 +71,7 @@ impl Metadata {
     ///
     /// # Errors
     /// The node has no broker, and the metadata shows that the brokers are secured.
-    pub fn anonymous(&self) -> Result<Caller, String> {
+    pub(super) fn anonymous(&self) -> Result<Caller, String> {
         match self {
             Metadata::Coordinator(shared)
                 if shared.upgrade().is_none_or(|shared| shared.machine().state().is_secured()) =>
@@ -79,7 +84,7 @@ impl Metadata {
 }
 
 /// With the peer of a request to the listener.
-pub struct ByAcls(pub SchemaAccess, pub Option<SocketAddr>);
+pub(super) struct ByAcls(pub SchemaAccess, pub Option<SocketAddr>);
 
 impl Access for ByAcls {
     fn principal(&self) -> &str {
@@ -101,7 +106,7 @@ impl Access for ByAcls {
 }
 
 /// Has no permission.
-pub struct WithoutLogin;
+pub(super) struct WithoutLogin;
 
 impl Access for WithoutLogin {
     fn principal(&self) -> &str {
@@ -127,5 +132,5 @@ fn of_broker(operation: Operation) -> Option<SchemaOperation> {
     }
 }
 
-pub const STARTING: &str = "this node is starting; try again";
-pub const NEEDS_BROKER: &str = "this cluster is secured, and a node without a broker cannot check logins; serve and use the schema registry on a broker";
+pub(super) const STARTING: &str = "this node is starting; try again";
+pub(super) const NEEDS_BROKER: &str = "this cluster is secured, and a node without a broker cannot check logins; serve and use the schema registry on a broker";

@@ -11,17 +11,17 @@ use tokio::time::{Instant, timeout};
 /// A broker's setting changes only with a restart, so an answer holds as long as the same brokers run. It also expires,
 /// because a coordinator that has lost its vote hears of no restart.
 #[derive(Default)]
-pub struct AuthorizerCheck(Mutex<Option<(LiveBrokers, Instant, bool)>>);
+pub(super) struct AuthorizerCheck(Mutex<Option<(LiveBrokers, Instant, bool)>>);
 
 #[derive(Default, PartialEq, Eq)]
-pub struct LiveBrokers {
+pub(super) struct LiveBrokers {
     cluster_id: Option<String>,
     /// The epoch of each, with every address of its first listener: that of one interface may lead nowhere.
     brokers: Vec<(i64, String)>,
 }
 
 impl LiveBrokers {
-    pub fn of(state: &State) -> LiveBrokers {
+    pub(super) fn of(state: &State) -> LiveBrokers {
         let brokers = state.brokers().filter(|(_, broker)| !broker.fenced).flat_map(|(_, broker)| {
             let listener = broker.endpoints.first().map(|first| &first.listener);
             let endpoints =
@@ -57,7 +57,7 @@ impl LiveBrokers {
 impl AuthorizerCheck {
     /// # Errors
     /// No broker has answered.
-    pub async fn is_enabled(&self, live: LiveBrokers) -> Result<bool, String> {
+    pub(super) async fn is_enabled(&self, live: LiveBrokers) -> Result<bool, String> {
         let check = async {
             let mut last = self.0.lock().await;
             let known = last.as_ref().filter(|(asked, at, _)| *asked == live && at.elapsed() < ANSWER_LIFETIME);

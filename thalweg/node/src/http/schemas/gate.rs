@@ -19,14 +19,14 @@ use super::access::{ByAcls, Metadata, NEEDS_BROKER, STARTING, WithoutLogin};
 use super::authorizer::AuthorizerCheck;
 use crate::node::http::security::{self, CHALLENGE};
 
-pub struct Gate {
+pub(super) struct Gate {
     pub logins: Logins,
     pub is_loopback: bool,
     /// Host names that browsers may use, besides localhost and IP addresses.
     pub hosts: Vec<String>,
 }
 
-pub enum Logins {
+pub(super) enum Logins {
     None(Metadata, AuthorizerCheck),
     Required(Arc<SchemaGate>),
 }
@@ -35,7 +35,7 @@ pub enum Logins {
 struct Refusal(StatusCode, u32, String);
 
 impl Gate {
-    pub fn around(self, routes: Router) -> Router {
+    pub(super) fn around(self, routes: Router) -> Router {
         routes.layer(middleware::from_fn_with_state(Arc::new(self), handle)).with_state(())
     }
 

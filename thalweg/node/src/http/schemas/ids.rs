@@ -5,7 +5,7 @@ use thalweg_broker::RegisteredIds;
 use thalweg_broker::machine::api::schema_ids::SchemaId;
 use thalweg_schema_registry::Registry;
 
-pub struct ForValidation(pub Registry);
+pub(super) struct ForValidation(pub Registry);
 
 impl RegisteredIds for ForValidation {
     fn contains(&self, subject: &str, id: SchemaId) -> bool {

@@ -9,7 +9,7 @@ use thalweg_schema_registry::{Registry, link};
 use thalweg_security::Secret;
 use thalweg_security::stores::ClientStores;
 
-pub struct ForLinks(pub Registry);
+pub(super) struct ForLinks(pub Registry);
 
 impl LinkedRegistry for ForLinks {
     fn answer<'a>(

@@ -33,7 +33,7 @@ use super::security::{self, HttpSecurity, HttpSettings, KEYSTORE};
 use crate::node::config::{NodeConfig, Role};
 
 /// Every node has one, for its console, its links and its broker. It loads nothing before its first request.
-pub struct Schemas {
+pub(crate) struct Schemas {
     pub registry: Registry,
     metadata: Metadata,
     /// The broker has only weak references.
@@ -42,7 +42,7 @@ pub struct Schemas {
 }
 
 /// The registry's port, bound before the broker recovers its logs.
-pub struct Port {
+pub(crate) struct Port {
     listener: TcpListener,
     pub address: SocketAddr,
     tls: Option<ServerFiles>,
@@ -56,7 +56,7 @@ impl Port {
     ///
     /// # Errors
     /// The address cannot be bound, or the registry would be open on a secured cluster.
-    pub async fn bind(
+    pub(crate) async fn bind(
         config: &NodeConfig,
         properties: &Properties,
         http: Option<&HttpSettings>,
@@ -84,7 +84,7 @@ impl Port {
     }
 
     /// For a client on this machine.
-    pub fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         let (scheme, address) = (if self.needs_login { "https" } else { "http" }, self.address);
         let host =
             if address.ip().is_unspecified() { format!("localhost:{}", address.port()) } else { address.to_string() };
@@ -95,7 +95,7 @@ impl Port {
 impl Schemas {
     /// # Errors
     /// The node has no role.
-    pub fn new(
+    pub(crate) fn new(
         config: &NodeConfig,
         services: Option<&Arc<Services>>,
         coordinator: Option<&Coordinator>,
@@ -119,7 +119,7 @@ impl Schemas {
         Ok(Schemas { registry, metadata, _for_links: for_links, _for_validation: for_validation })
     }
 
-    pub fn for_console(&self) -> LocalSchemas {
+    pub(crate) fn for_console(&self) -> LocalSchemas {
         let metadata = self.metadata.clone();
         LocalSchemas {
             registry: self.registry.clone(),
@@ -131,7 +131,7 @@ impl Schemas {
     ///
     /// # Errors
     /// The files of TLS or OAuth have become unusable.
-    pub fn serve(
+    pub(crate) fn serve(
         &self,
         port: Port,
         properties: &Properties,

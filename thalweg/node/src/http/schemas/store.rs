@@ -14,11 +14,11 @@ use crate::node::config::NodeConfig;
 
 struct Coordinators(SchemaClient);
 
-pub fn of_broker(services: &Services) -> Arc<dyn Store> {
+pub(super) fn of_broker(services: &Services) -> Arc<dyn Store> {
     Arc::new(Coordinators(SchemaClient::new(Arc::clone(&services.coordinators))))
 }
 
-pub fn of_coordinator(coordinator: &Coordinator, config: &NodeConfig) -> Arc<dyn Store> {
+pub(super) fn of_coordinator(coordinator: &Coordinator, config: &NodeConfig) -> Arc<dyn Store> {
     let address = own_address(coordinator.local_addr()).to_string();
     Arc::new(Coordinators(SchemaClient::through(address, config.tls.clone())))
 }

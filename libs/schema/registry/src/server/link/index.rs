@@ -36,7 +36,7 @@ pub(super) struct Index {
 }
 
 impl Question {
-    pub fn answer(&self, catalog: &Catalog, may_read: &dyn Fn(&str) -> bool) -> Value {
+    pub(super) fn answer(&self, catalog: &Catalog, may_read: &dyn Fn(&str) -> bool) -> Value {
         match self {
             Question::Index { tag } => {
                 json!(Some(Index::of(catalog, may_read)).filter(|index| Some(index.tag) != *tag))

@@ -27,12 +27,12 @@ pub(super) struct Reading {
 }
 
 impl Outside {
-    pub fn new(client: Client) -> Outside {
+    pub(super) fn new(client: Client) -> Outside {
         Outside { client, last_id: 0, due_at: Instant::now() }
     }
 
     /// `None` if the last reading is recent, and the next id is still unused.
-    pub async fn read(&mut self, must_be_fresh: bool) -> Result<Option<Reading>> {
+    pub(super) async fn read(&mut self, must_be_fresh: bool) -> Result<Option<Reading>> {
         // It has no retries, so a wrong address fails at once.
         let next_id = self.last_id.saturating_add(1);
         match self.client.schema(next_id).await {

@@ -38,14 +38,14 @@ pub(super) async fn read<'a, T>(
 
 impl Fields<'_> {
     /// `None` if the field is absent or null.
-    pub fn take<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>> {
+    pub(super) fn take<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>> {
         let Some(value) = self.0.remove(name) else { return Ok(None) };
         serde_json::from_str(value.get()).map_err(|cause| {
             Error::new(error::BAD_REQUEST, format!("The field '{name}' is not valid: {}", excerpt(&cause.to_string())))
         })
     }
 
-    pub fn skip(&mut self, names: &[&str]) {
+    pub(super) fn skip(&mut self, names: &[&str]) {
         self.0.retain(|name, _| !names.contains(&name.as_str()));
     }
 }

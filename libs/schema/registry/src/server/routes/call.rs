@@ -27,7 +27,7 @@ pub(super) enum Deleted {
 }
 
 impl Deleted {
-    pub fn admits(self, is_deleted: bool) -> bool {
+    pub(super) fn admits(self, is_deleted: bool) -> bool {
         self == Deleted::With || is_deleted == (self == Deleted::Only)
     }
 }
@@ -39,50 +39,50 @@ pub(super) struct Page {
 }
 
 impl Page {
-    pub fn of<T>(self, items: impl IntoIterator<Item = T>) -> Vec<T> {
+    pub(super) fn of<T>(self, items: impl IntoIterator<Item = T>) -> Vec<T> {
         items.into_iter().skip(self.offset).take(self.limit).collect()
     }
 }
 
 impl<'a> Call<'a> {
-    pub fn new(server: &'a Server, caller: Caller, head: &'a Parts) -> Call<'a> {
+    pub(super) fn new(server: &'a Server, caller: Caller, head: &'a Parts) -> Call<'a> {
         Call { server, caller, head }
     }
 
-    pub fn may_read(&self, subject: &str) -> bool {
+    pub(super) fn may_read(&self, subject: &str) -> bool {
         self.caller.allows(Operation::Read, Some(subject))
     }
 
     /// An empty subject stands for the whole registry.
-    pub fn require(&self, operation: Operation, subject: &str) -> Result<()> {
+    pub(super) fn require(&self, operation: Operation, subject: &str) -> Result<()> {
         let subject = Some(subject).filter(|subject| !subject.is_empty());
         if self.caller.allows(operation, subject) { Ok(()) } else { Err(Error::denied(operation, subject)) }
     }
 
     /// For writes other than registrations, which need no checks outside the writer.
-    pub async fn write(&self, write: impl Fn() -> Write) -> Result<Outcome> {
+    pub(super) async fn write(&self, write: impl Fn() -> Write) -> Result<Outcome> {
         let submit = || self.server.writer.submit(write(), &self.caller);
         Ok(self.server.replica.confirmed(submit).await?.unwrap_or_default())
     }
 
-    pub fn header(&self, name: &str) -> Option<&'a str> {
+    pub(super) fn header(&self, name: &str) -> Option<&'a str> {
         self.head.headers.get(name).map(|value| value.to_str().unwrap_or("?"))
     }
 
     /// Clients from the time of Java 8 refuse unknown fields. Newer clients expect a GUID without asking for it.
-    pub fn takes_guids(&self) -> bool {
+    pub(super) fn takes_guids(&self) -> bool {
         self.header(ACCEPTS_UNKNOWN_FIELDS).is_some()
             || !self.header("user-agent").is_some_and(|agent| agent.contains("Java/1."))
     }
 
     /// An empty value counts as none.
-    pub fn parameter(&self, name: &str) -> Option<Cow<'a, str>> {
+    pub(super) fn parameter(&self, name: &str) -> Option<Cow<'a, str>> {
         let mut pairs = url::form_urlencoded::parse(self.head.uri.query()?.as_bytes());
         pairs.find(|(key, value)| key == name && !value.is_empty()).map(|(_, value)| value)
     }
 
     /// Python's client writes `True`.
-    pub fn flag(&self, name: &str) -> Result<bool> {
+    pub(super) fn flag(&self, name: &str) -> Result<bool> {
         match self.parameter(name) {
             None => Ok(false),
             Some(value) if value.eq_ignore_ascii_case("false") => Ok(false),
@@ -91,7 +91,7 @@ impl<'a> Call<'a> {
         }
     }
 
-    pub fn deleted(&self) -> Result<Deleted> {
+    pub(super) fn deleted(&self) -> Result<Deleted> {
         // The second spelling is that of Python's client.
         Ok(match (self.flag("deletedOnly")? || self.flag("deleted_only")?, self.flag("deleted")?) {
             (true, _) => Deleted::Only,
@@ -101,7 +101,7 @@ impl<'a> Call<'a> {
     }
 
     /// A negative limit is no limit.
-    pub fn page(&self) -> Result<Page> {
+    pub(super) fn page(&self) -> Result<Page> {
         let number = |name: &str| match self.parameter(name).map(|value| value.parse::<i64>()) {
             Some(Ok(number)) => Ok(usize::try_from(number).ok()),
             Some(Err(_)) => Err(Error::new(error::BAD_REQUEST, format!("The parameter {name} must be a number."))),
@@ -111,13 +111,13 @@ impl<'a> Call<'a> {
     }
 
     /// A parameter with a subject or the start of one. It is empty if absent.
-    pub fn subject_parameter(&self, name: &str) -> Result<String> {
+    pub(super) fn subject_parameter(&self, name: &str) -> Result<String> {
         let value = self.parameter(name).unwrap_or_default();
         Ok(in_default_context(value.strip_prefix(":*:").unwrap_or(&value))?.to_owned())
     }
 
     /// The schema's text in the form that the parameter `format` asks for.
-    pub async fn text<'c>(&self, id: i32, content: &'c Content) -> Result<Cow<'c, str>> {
+    pub(super) async fn text<'c>(&self, id: i32, content: &'c Content) -> Result<Cow<'c, str>> {
         let format = self.parameter("format").unwrap_or_default().to_ascii_lowercase();
         let serialized = match (format.as_str(), content.format) {
             ("serialized", Format::Protobuf) => {

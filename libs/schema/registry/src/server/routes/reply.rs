@@ -36,7 +36,7 @@ pub(super) struct SchemaBody<'a> {
 }
 
 impl<'a> SchemaBody<'a> {
-    pub fn new(
+    pub(super) fn new(
         content: &'a Content,
         text: &'a str,
         used: Option<(&'a str, Versioned)>,

@@ -21,7 +21,7 @@ pub(in crate::server) struct Batch {
 }
 
 impl Batch {
-    pub fn new(catalog: &Catalog) -> Batch {
+    pub(crate) fn new(catalog: &Catalog) -> Batch {
         Batch {
             entries: Vec::new(),
             last_id: catalog.last_id,
@@ -33,17 +33,17 @@ impl Batch {
         }
     }
 
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.is_closed
     }
 
     /// Admits no more writes.
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         self.is_closed = true;
     }
 
     /// False if the write must be decided again after this batch.
-    pub fn add(&mut self, write: &Write, plan: &Plan) -> bool {
+    pub(crate) fn add(&mut self, write: &Write, plan: &Plan) -> bool {
         let is_first = self.entries.is_empty();
         let Write::Register(registration) = write else {
             // Closing even a batch that it cannot join makes it the first write of the next one.

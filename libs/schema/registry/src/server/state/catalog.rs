@@ -62,7 +62,7 @@ pub(in crate::server) struct Catalog {
 
 impl Catalog {
     /// Copies what it keeps, so that the entry's buffer can be freed. Entries of different keys may come in any order.
-    pub fn apply(&mut self, entry: &SchemaEntry) {
+    pub(crate) fn apply(&mut self, entry: &SchemaEntry) {
         match &entry.kind {
             Some(Kind::Schema(record)) if entry.is_removed => self.remove_schema(record.id),
             Some(Kind::Schema(record)) => self.set_schema(record.id, Arc::new(Content::from_record(record))),
@@ -75,7 +75,7 @@ impl Catalog {
         }
     }
 
-    pub fn set_schema(&mut self, id: i32, content: Arc<Content>) {
+    pub(crate) fn set_schema(&mut self, id: i32, content: Arc<Content>) {
         self.remove_schema(id);
         self.guids.extend([(content.guid, id), (content.derived_guid, id)]);
         self.text_bytes += content.text.len();
@@ -119,7 +119,7 @@ impl Catalog {
     }
 
     /// Whether the entry has taken effect.
-    pub fn shows(&self, entry: &SchemaEntry) -> bool {
+    pub(crate) fn shows(&self, entry: &SchemaEntry) -> bool {
         match &entry.kind {
             Some(Kind::Schema(record)) => match self.schemas.get(&record.id) {
                 Some(content) => !entry.is_removed && content.digest[..] == record.digest[..],
@@ -136,84 +136,84 @@ impl Catalog {
     }
 
     /// Schemas, subjects, and bytes of text.
-    pub fn sizes(&self) -> [usize; 3] {
+    pub(crate) fn sizes(&self) -> [usize; 3] {
         [self.schemas.len(), self.subjects.len(), self.text_bytes]
     }
 
-    pub fn version_count(&self) -> usize {
+    pub(crate) fn version_count(&self) -> usize {
         self.uses.len()
     }
 
-    pub fn schema(&self, id: i32) -> Result<&Arc<Content>> {
+    pub(crate) fn schema(&self, id: i32) -> Result<&Arc<Content>> {
         self.schemas.get(&id).ok_or_else(|| Error::no_schema(id))
     }
 
-    pub fn key(&self, id: i32) -> Result<Key> {
+    pub(crate) fn key(&self, id: i32) -> Result<Key> {
         Ok((id, self.schema(id)?.digest))
     }
 
     /// In ascending order. Only imports give a schema several ids.
-    pub fn ids_of<'a>(&'a self, digest: &'a Digest) -> impl Iterator<Item = i32> + 'a {
+    pub(crate) fn ids_of<'a>(&'a self, digest: &'a Digest) -> impl Iterator<Item = i32> + 'a {
         let ids = self.digests.range((prefix(digest), i32::MIN)..=(prefix(digest), i32::MAX)).map(|(_, id)| *id);
         ids.filter(move |id| self.schemas.get(id).is_some_and(|content| content.digest == *digest))
     }
 
     /// In ascending order. MD5 can be made to collide, so the schema with the lowest id keeps its GUID to itself.
-    pub fn ids_with_guid(&self, guid: Guid) -> Vec<i32> {
+    pub(crate) fn ids_with_guid(&self, guid: Guid) -> Vec<i32> {
         let keys = self.guids.range((guid, i32::MIN)..=(guid, i32::MAX)).filter_map(|(_, id)| self.key(*id).ok());
         let mut first = None;
         keys.filter(|(_, digest)| *first.get_or_insert(*digest) == *digest).map(|(id, _)| id).collect()
     }
 
     /// A link can copy ids above the last one that this registry assigned.
-    pub fn greatest_id(&self) -> i32 {
+    pub(crate) fn greatest_id(&self) -> i32 {
         self.schemas.keys().next_back().map_or(self.last_id, |id| self.last_id.max(*id))
     }
 
     /// The subjects and versions that have this id, in order.
-    pub fn uses(&self, id: i32) -> impl Iterator<Item = (&Arc<str>, Versioned)> {
+    pub(crate) fn uses(&self, id: i32) -> impl Iterator<Item = (&Arc<str>, Versioned)> {
         let uses = self.uses.range((id, Arc::<str>::default(), i32::MIN)..).take_while(move |(key, _)| key.0 == id);
         uses.map(move |((_, subject, version), &is_deleted)| (subject, Versioned { version: *version, id, is_deleted }))
     }
 
     /// Includes soft-deleted versions.
-    pub fn has_id(&self, subject: &str, id: i32) -> bool {
+    pub(crate) fn has_id(&self, subject: &str, id: i32) -> bool {
         let Some((subject, _)) = self.subjects.get_key_value(subject) else { return false };
         self.uses.range((id, Arc::clone(subject), i32::MIN)..=(id, Arc::clone(subject), i32::MAX)).next().is_some()
     }
 
     /// The ids of the schemas that reference this version directly.
-    pub fn referrers(&self, subject: &str, version: i32) -> impl Iterator<Item = i32> + use<'_> {
+    pub(crate) fn referrers(&self, subject: &str, version: i32) -> impl Iterator<Item = i32> + use<'_> {
         let referrers = self.referrers.get(subject).into_iter();
         referrers.flat_map(move |all| all.range((version, i32::MIN)..=(version, i32::MAX))).map(|(_, id)| *id)
     }
 
-    pub fn subjects(&self, start: Bound<&str>) -> impl Iterator<Item = (&Arc<str>, &[Versioned])> + use<'_> {
+    pub(crate) fn subjects(&self, start: Bound<&str>) -> impl Iterator<Item = (&Arc<str>, &[Versioned])> + use<'_> {
         self.subjects.range::<str, _>((start, Bound::Unbounded)).map(|(name, versions)| (name, &versions[..]))
     }
 
     /// Includes soft-deleted versions.
-    pub fn versions(&self, subject: &str) -> &[Versioned] {
+    pub(crate) fn versions(&self, subject: &str) -> &[Versioned] {
         self.subjects.get(subject).map_or(&[], Vec::as_slice)
     }
 
     /// The versions that are not soft-deleted, newest first.
-    pub fn live_versions(&self, subject: &str) -> impl Iterator<Item = Versioned> + use<'_> {
+    pub(crate) fn live_versions(&self, subject: &str) -> impl Iterator<Item = Versioned> + use<'_> {
         self.versions(subject).iter().rev().copied().filter(|found| !found.is_deleted)
     }
 
-    pub fn version(&self, subject: &str, version: i32) -> Option<Versioned> {
+    pub(crate) fn version(&self, subject: &str, version: i32) -> Option<Versioned> {
         let versions = self.versions(subject);
         versions.binary_search_by_key(&version, |found| found.version).ok().map(|at| versions[at])
     }
 
-    pub fn require_subject(&self, subject: &str, with_deleted: bool) -> Result<()> {
+    pub(crate) fn require_subject(&self, subject: &str, with_deleted: bool) -> Result<()> {
         let exists = self.versions(subject).iter().rev().any(|found| with_deleted || !found.is_deleted);
         if exists { Ok(()) } else { Err(Error::no_subject(subject)) }
     }
 
     /// The latest version is a soft-deleted one only if the subject has no other.
-    pub fn select(&self, subject: &str, version: Version, with_deleted: bool) -> Result<Versioned> {
+    pub(crate) fn select(&self, subject: &str, version: Version, with_deleted: bool) -> Result<Versioned> {
         self.require_subject(subject, with_deleted)?;
         let found = match version {
             Version::Latest => self.live_versions(subject).next().or(self.versions(subject).last().copied()),
@@ -222,7 +222,7 @@ impl Catalog {
         found.filter(|found| with_deleted || !found.is_deleted).ok_or_else(|| Error::no_version(version))
     }
 
-    pub fn referenced(&self, reference: &Reference) -> Result<Versioned> {
+    pub(crate) fn referenced(&self, reference: &Reference) -> Result<Versioned> {
         let Reference { name, subject, version } = reference;
         self.version(subject, *version).ok_or_else(|| {
             let cause = format!("the reference '{name}' names version {version} of subject '{subject}'");
@@ -230,7 +230,7 @@ impl Catalog {
         })
     }
 
-    pub fn sources(&self, references: &[Reference]) -> Result<Sources> {
+    pub(crate) fn sources(&self, references: &[Reference]) -> Result<Sources> {
         let mut steps: Vec<(&Reference, Option<&Arc<Content>>)> =
             references.iter().rev().map(|reference| (reference, None)).collect();
         let (mut sources, mut seen) = (Vec::new(), BTreeSet::new());
@@ -250,26 +250,26 @@ impl Catalog {
         Ok(sources)
     }
 
-    pub fn configured_subjects(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn configured_subjects(&self) -> impl Iterator<Item = &str> {
         self.settings.keys().map(String::as_str)
     }
 
-    pub fn own_settings(&self, subject: &str) -> Settings {
+    pub(crate) fn own_settings(&self, subject: &str) -> Settings {
         self.settings.get(subject).copied().unwrap_or_default()
     }
 
-    pub fn level(&self, subject: &str) -> Level {
+    pub(crate) fn level(&self, subject: &str) -> Level {
         self.own_settings(subject).level.or(self.own_settings("").level).unwrap_or_default()
     }
 
-    pub fn mode(&self, subject: &str) -> Mode {
+    pub(crate) fn mode(&self, subject: &str) -> Mode {
         match self.own_settings("").mode.unwrap_or_default() {
             Mode::ReadOnlyOverride => Mode::ReadOnlyOverride,
             global => self.own_settings(subject).mode.unwrap_or(global),
         }
     }
 
-    pub fn normalize(&self, subject: &str) -> Option<bool> {
+    pub(crate) fn normalize(&self, subject: &str) -> Option<bool> {
         self.own_settings(subject).normalize.or(self.own_settings("").normalize)
     }
 }

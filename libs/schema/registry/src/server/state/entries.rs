@@ -13,18 +13,23 @@ use super::{Content, Digest, Level, Mode, Settings, Versioned};
 use crate::client::Reference;
 
 impl Content {
-    pub fn new(format: Format, text: impl Into<Box<str>>, references: Vec<Reference>, digest: Digest) -> Content {
+    pub(crate) fn new(
+        format: Format,
+        text: impl Into<Box<str>>,
+        references: Vec<Reference>,
+        digest: Digest,
+    ) -> Content {
         let text = text.into();
         let guid = Content::guid_of(&text, &references);
         Content { format, text, references: references.into(), digest, guid, derived_guid: guid }
     }
 
-    pub fn with_guid(&self, guid: Guid) -> Content {
+    pub(crate) fn with_guid(&self, guid: Guid) -> Content {
         Content { guid, ..self.clone() }
     }
 
     /// As in Confluent's registry for a schema without metadata or rules. Records carry it, so this must never change.
-    pub fn guid_of(text: &str, references: &[Reference]) -> Guid {
+    pub(crate) fn guid_of(text: &str, references: &[Reference]) -> Guid {
         let mut bytes = text.as_bytes().to_vec();
         for Reference { name, subject, version } in references {
             bytes.extend(name.bytes().chain(subject.bytes()).chain(version.to_be_bytes()));
@@ -33,12 +38,12 @@ impl Content {
     }
 
     /// Of the text and the names in the references.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.text.len() + self.references.iter().map(|one| one.name.len() + one.subject.len()).sum::<usize>()
     }
 
     /// The digest is stored, so this function must never change. The order of the references does not count.
-    pub fn digest_of(format: Format, references: &[Reference], identity: &[u8]) -> Digest {
+    pub(crate) fn digest_of(format: Format, references: &[Reference], identity: &[u8]) -> Digest {
         let mut hasher = Sha256::new();
         let mut add = |bytes: &[u8]| {
             hasher.update((bytes.len() as u64).to_be_bytes());

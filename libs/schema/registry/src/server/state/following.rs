@@ -73,7 +73,7 @@ pub(in crate::server) struct Step {
 
 impl Step {
     /// For a step without edits, after which no reference can arrive.
-    pub fn into_final_report(mut self) -> Report {
+    pub(crate) fn into_final_report(mut self) -> Report {
         self.report.missing.append(&mut self.waiting.missing);
         self.report.notes.append(&mut self.waiting.notes);
         Report { pending_count: 0, ..self.report }

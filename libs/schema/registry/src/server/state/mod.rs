@@ -50,7 +50,7 @@ pub(super) struct Outcome {
 
 impl Write {
     /// A new id must be greater than `last_id`.
-    pub fn decide(&self, catalog: &Catalog, last_id: i32) -> Result<Decision> {
+    pub(super) fn decide(&self, catalog: &Catalog, last_id: i32) -> Result<Decision> {
         match self {
             Write::Register(registration) => registration.decide(catalog, last_id),
             Write::Delete(deletion) => deletion.decide(catalog).map(Decision::Ready),
@@ -59,7 +59,7 @@ impl Write {
     }
 
     /// Empty for the whole registry.
-    pub fn subject(&self) -> &str {
+    pub(super) fn subject(&self) -> &str {
         match self {
             Write::Register(registration) => &registration.subject,
             Write::Delete(deletion) => &deletion.subject,
@@ -68,7 +68,7 @@ impl Write {
     }
 
     /// For the audit log.
-    pub fn action(&self) -> String {
+    pub(super) fn action(&self) -> String {
         match self {
             Write::Register(registration) if registration.wanted.id.is_some() => "import".to_owned(),
             Write::Register(_) => "register".to_owned(),

@@ -47,7 +47,13 @@ pub(in crate::server) struct Comparison {
 
 impl Catalog {
     /// The subject's newest version with the first of the digests that it has. Soft-deleted versions come last.
-    pub fn find(&self, subject: &str, digests: &[Digest], wanted: Wanted, with_deleted: bool) -> Option<Versioned> {
+    pub(crate) fn find(
+        &self,
+        subject: &str,
+        digests: &[Digest],
+        wanted: Wanted,
+        with_deleted: bool,
+    ) -> Option<Versioned> {
         digests.iter().find_map(|digest| {
             let ids: Vec<i32> = self.ids_of(digest).filter(|id| wanted.id.is_none_or(|other| other == *id)).collect();
             let versions = self.versions(subject).iter().rev().copied();
@@ -60,7 +66,7 @@ impl Catalog {
 
     /// The version that answers a registration. The last two digests are those of a Protobuf file's `map<>` form, which
     /// numbers nested messages differently. It answers only where a further version is impossible or would hide a newer one.
-    pub fn find_registered(&self, subject: &str, digests: &[Digest; 4], wanted: Wanted) -> Option<Versioned> {
+    pub(crate) fn find_registered(&self, subject: &str, digests: &[Digest; 4], wanted: Wanted) -> Option<Versioned> {
         let can_be_followed = |found: &Versioned| {
             self.mode(subject) == Mode::ReadWrite && self.live_versions(subject).next() == Some(*found)
         };
@@ -69,7 +75,7 @@ impl Catalog {
     }
 
     /// What the subject's level demands of a new schema, newest version first. `only` replaces the level's choice of versions.
-    pub fn comparisons(&self, subject: &str, only: Option<Versioned>) -> Result<Vec<Comparison>> {
+    pub(crate) fn comparisons(&self, subject: &str, only: Option<Versioned>) -> Result<Vec<Comparison>> {
         let level = self.level(subject);
         let count = if level.is_transitive() { usize::MAX } else { VERSIONS_FOR_SCALES_MAX };
         let versions: Vec<Versioned> = match only {
@@ -87,7 +93,7 @@ impl Catalog {
 }
 
 impl Registration {
-    pub fn decide(&self, catalog: &Catalog, last_id: i32) -> Result<Decision> {
+    pub(crate) fn decide(&self, catalog: &Catalog, last_id: i32) -> Result<Decision> {
         let subject = self.subject.as_str();
         let plan = |entries, id, version| {
             let outcome = Outcome { id: Some(id), versions: vec![version], ..Outcome::default() };

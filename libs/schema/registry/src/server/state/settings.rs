@@ -26,7 +26,7 @@ pub(in crate::server) enum Level {
 }
 
 impl Level {
-    pub const ALL: [Level; 7] = [
+    pub(crate) const ALL: [Level; 7] = [
         Level::None,
         Level::Backward,
         Level::BackwardTransitive,
@@ -36,7 +36,7 @@ impl Level {
         Level::FullTransitive,
     ];
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Level::None => "NONE",
             Level::Backward => "BACKWARD",
@@ -48,7 +48,7 @@ impl Level {
         }
     }
 
-    pub fn named(name: &str) -> Option<Level> {
+    pub(crate) fn named(name: &str) -> Option<Level> {
         Level::ALL.into_iter().find(|level| level.name().eq_ignore_ascii_case(name))
     }
 
@@ -77,9 +77,9 @@ pub(in crate::server) enum Mode {
 }
 
 impl Mode {
-    pub const ALL: [Mode; 4] = [Mode::ReadWrite, Mode::ReadOnly, Mode::ReadOnlyOverride, Mode::Import];
+    pub(crate) const ALL: [Mode; 4] = [Mode::ReadWrite, Mode::ReadOnly, Mode::ReadOnlyOverride, Mode::Import];
 
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Mode::ReadWrite => "READWRITE",
             Mode::ReadOnly => "READONLY",
@@ -88,7 +88,7 @@ impl Mode {
         }
     }
 
-    pub fn named(name: &str) -> Option<Mode> {
+    pub(crate) fn named(name: &str) -> Option<Mode> {
         Mode::ALL.into_iter().find(|mode| mode.name().eq_ignore_ascii_case(name))
     }
 }

@@ -10,7 +10,7 @@ use crate::{Access, Operation};
 
 impl Catalog {
     /// `hint` is a subject that probably has the schema, which saves a search among all that have it.
-    pub fn require_readable_id(&self, caller: &dyn Access, id: i32, hint: &str) -> Result<()> {
+    pub(crate) fn require_readable_id(&self, caller: &dyn Access, id: i32, hint: &str) -> Result<()> {
         self.schema(id)?;
         let is_hint_right = self.versions(hint).iter().any(|found| found.id == id);
         if (is_hint_right && caller.allows(Operation::Read, Some(hint)))
@@ -25,18 +25,18 @@ impl Catalog {
     }
 
     /// The error does not depend on whether the version exists.
-    pub fn require_readable_version(&self, caller: &dyn Access, subject: &str, version: i32) -> Result<()> {
+    pub(crate) fn require_readable_version(&self, caller: &dyn Access, subject: &str, version: i32) -> Result<()> {
         if self.is_readable_version(&|subject| caller.allows(Operation::Read, Some(subject)), subject, version) {
             return Ok(());
         }
         Err(Error::denied(Operation::Read, Some(subject)).on_copy())
     }
 
-    pub fn is_readable_id(&self, may_read: &dyn Fn(&str) -> bool, id: i32) -> bool {
+    pub(crate) fn is_readable_id(&self, may_read: &dyn Fn(&str) -> bool, id: i32) -> bool {
         self.reaches(may_read, id, &mut BTreeSet::new())
     }
 
-    pub fn is_readable_version(&self, may_read: &dyn Fn(&str) -> bool, subject: &str, version: i32) -> bool {
+    pub(crate) fn is_readable_version(&self, may_read: &dyn Fn(&str) -> bool, subject: &str, version: i32) -> bool {
         let mut seen = BTreeSet::new();
         may_read(subject) || self.referrers(subject, version).any(|id| self.reaches(may_read, id, &mut seen))
     }

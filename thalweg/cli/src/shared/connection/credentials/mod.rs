@@ -1,7 +1,7 @@
 //! The TLS and SASL settings of a verb, from flags, the environment and a profile.
 
-pub mod properties;
-pub mod tls_settings;
+pub(crate) mod properties;
+pub(crate) mod tls_settings;
 
 use std::path::{Path, PathBuf};
 
@@ -25,7 +25,7 @@ use crate::shared::output::note;
 // No flag takes the password, because other users of a machine can read command lines.
 #[derive(Clone, Debug, Default, Args, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Credentials {
+pub(crate) struct Credentials {
     /// Connect with TLS; the other --tls flags imply it
     #[arg(long, help_heading = HEADING)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -71,7 +71,7 @@ pub struct Credentials {
 
 impl Credentials {
     /// Each flag has a variable of its name, such as `THALWEG_TLS_CA`.
-    pub fn from_environment() -> Result<Credentials, Failure> {
+    pub(crate) fn from_environment() -> Result<Credentials, Failure> {
         let path = |name| variable(name).map(|text| values::path(text.into())).transpose().map_err(Failure::usage);
         let secret_path = |name| {
             let path = variable(name).map(|text| values::secret_path(text.into())).transpose();
@@ -98,7 +98,7 @@ impl Credentials {
     }
 
     /// The files of `thalweg security init`.
-    pub fn of_admin(user: &str, dir: &Path) -> Credentials {
+    pub(crate) fn of_admin(user: &str, dir: &Path) -> Credentials {
         Credentials {
             tls_ca: Some(dir.join("ca.pem")),
             tls_cert: Some(dir.join("admin.pem")),
@@ -110,7 +110,7 @@ impl Credentials {
     }
 
     /// For messages. Only the broker knows the name that it gives a token or a certificate.
-    pub fn principal(&self) -> String {
+    pub(crate) fn principal(&self) -> String {
         match (&self.sasl_user, self.stores().certificate) {
             _ if self.uses_oauth() => "the token's principal".to_owned(),
             (Some(user), _) => format!("User:{user}"),
@@ -120,7 +120,7 @@ impl Credentials {
     }
 
     /// Fills the gaps from `fallback`, but never with another user's password or another certificate's key.
-    pub fn or(self, mut fallback: Credentials) -> Credentials {
+    pub(crate) fn or(self, mut fallback: Credentials) -> Credentials {
         if self.replaces_login_of(&fallback) {
             let Credentials { tls, tls_ca, tls_cert, tls_key, tls_settings, .. } = fallback;
             fallback = Credentials { tls, tls_ca, tls_cert, tls_key, tls_settings, ..Credentials::default() };
@@ -155,14 +155,14 @@ impl Credentials {
     }
 
     /// Takes from the environment only the password that its user lacks.
-    pub fn or_password_from_environment(self) -> Result<Credentials, Failure> {
+    pub(crate) fn or_password_from_environment(self) -> Result<Credentials, Failure> {
         let Credentials { sasl_user, sasl_password, sasl_password_file, .. } = Credentials::from_environment()?;
         let password = Credentials { sasl_user, sasl_password, sasl_password_file, ..Credentials::default() };
         Ok(if self.sasl_user.is_some() { self.or(password) } else { self })
     }
 
     /// Expands `~` in the paths of a profile that was edited by hand.
-    pub fn with_expanded_paths(mut self) -> Result<Credentials, Failure> {
+    pub(crate) fn with_expanded_paths(mut self) -> Result<Credentials, Failure> {
         for path in [&mut self.tls_ca, &mut self.tls_cert, &mut self.tls_key].into_iter().flatten() {
             *path = values::path(std::mem::take(path)).map_err(Failure::usage)?;
         }
@@ -173,7 +173,7 @@ impl Credentials {
     }
 
     /// Replaces `-` in the paths that the client library opens.
-    pub fn with_standard_input(mut self) -> Result<Credentials, Failure> {
+    pub(crate) fn with_standard_input(mut self) -> Result<Credentials, Failure> {
         let refuse = |cause| Failure::usage(format!("standard input: {cause}"));
         for secret in self.tls_key.iter().chain(&self.oauth_token_file) {
             file_argument::check_secret_input(secret).map_err(refuse)?;
@@ -186,7 +186,7 @@ impl Credentials {
     }
 
     /// Checked and with absolute paths; `None` if nothing is set.
-    pub fn for_profile(self) -> Result<Option<Credentials>, Failure> {
+    pub(crate) fn for_profile(self) -> Result<Option<Credentials>, Failure> {
         let mut kept = self.or_password_from_environment()?;
         let paths = [&mut kept.tls_ca, &mut kept.tls_cert, &mut kept.tls_key, &mut kept.sasl_password_file];
         for path in paths.into_iter().flatten().chain(&mut kept.oauth_token_file) {
@@ -198,13 +198,13 @@ impl Credentials {
     }
 
     /// The files of the CA and the client certificate, if both are given.
-    pub fn certificate(self) -> Option<(PathBuf, Identity)> {
+    pub(crate) fn certificate(self) -> Option<(PathBuf, Identity)> {
         let identity = self.identity()?;
         Some((self.tls_ca?, identity))
     }
 
     /// Reads the files.
-    pub fn load(&self) -> Result<Security, Failure> {
+    pub(crate) fn load(&self) -> Result<Security, Failure> {
         let mut security = Security::default();
         if self.tls_key.is_some() && self.stores().certificate.is_none() {
             return Err(Failure::usage("--tls-key needs --tls-cert"));
@@ -241,7 +241,7 @@ impl Credentials {
     }
 
     /// For the cluster's own schema registry.
-    pub fn for_registry(&self) -> Result<Options, Failure> {
+    pub(crate) fn for_registry(&self) -> Result<Options, Failure> {
         let mut options = Options::default();
         if self.uses_tls() {
             options.tls = Some(self.stores().config().map_err(|error| Failure::usage(error.to_string()))?);
@@ -280,7 +280,7 @@ impl Credentials {
     }
 
     /// With the contents of the files, for brokers that log in to the source of a link.
-    pub fn for_link(&self) -> Result<LinkLogin, Failure> {
+    pub(crate) fn for_link(&self) -> Result<LinkLogin, Failure> {
         if self.oauth_token_file.is_some() {
             return Err(Failure::usage("a link cannot renew a token from a file; give it the URL of a token endpoint"));
         }
@@ -339,7 +339,7 @@ impl Credentials {
     }
 
     /// The settings as flags, each after a space. The password is never among them.
-    pub fn flags(&self) -> String {
+    pub(crate) fn flags(&self) -> String {
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
         let values = [
             ("tls-ca", path(&self.tls_ca)),
@@ -356,16 +356,16 @@ impl Credentials {
         self.tls.then(|| " --tls".to_owned()).into_iter().chain(flags).collect()
     }
 
-    pub fn uses_sasl(&self) -> bool {
+    pub(crate) fn uses_sasl(&self) -> bool {
         self.sasl_user.is_some() || self.uses_oauth()
     }
 
-    pub fn uses_tls(&self) -> bool {
+    pub(crate) fn uses_tls(&self) -> bool {
         self.tls || self.tls_ca.is_some() || self.tls_cert.is_some() || !self.tls_settings.is_empty()
     }
 
     /// Never connects with less security than a protocol such as `SASL_SSL` names.
-    pub fn for_protocols(mut self, protocols: &[String]) -> Result<Credentials, Failure> {
+    pub(crate) fn for_protocols(mut self, protocols: &[String]) -> Result<Credentials, Failure> {
         let find = |names: [&str; 2]| protocols.iter().find(|protocol| names.contains(&protocol.as_str()));
         self.tls |= find(["SSL", "SASL_SSL"]).is_some();
         match find(["SASL_PLAINTEXT", "SASL_SSL"]) {
@@ -393,7 +393,7 @@ fn read_password<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Secret>, D
     String::deserialize(from).map(|text| Some(Secret::new(text)))
 }
 
-pub fn read_password_file(path: &Path) -> Result<String, Failure> {
+pub(crate) fn read_password_file(path: &Path) -> Result<String, Failure> {
     let password = password_in(path).map_err(Failure::usage)?;
     outer_spaces_warning(&password).into_iter().for_each(note);
     Ok(password)

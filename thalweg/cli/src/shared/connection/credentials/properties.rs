@@ -16,7 +16,7 @@ use super::tls_settings::{TlsFiles, TlsSettings};
 use crate::shared::output::note;
 
 #[derive(Clone, Default)]
-pub struct ClientProperties {
+pub(crate) struct ClientProperties {
     /// `None` if all settings are from the command line.
     pub path: Option<PathBuf>,
     pub brokers: Option<String>,
@@ -32,12 +32,12 @@ pub struct ClientProperties {
 }
 
 impl ClientProperties {
-    pub fn read(path: &str) -> Result<ClientProperties, String> {
+    pub(crate) fn read(path: &str) -> Result<ClientProperties, String> {
         ClientProperties::combine(Some(path), BTreeMap::new())
     }
 
     /// The settings of a file, if there is one, with `overrides` in place of its own.
-    pub fn combine(path: Option<&str>, overrides: BTreeMap<String, String>) -> Result<ClientProperties, String> {
+    pub(crate) fn combine(path: Option<&str>, overrides: BTreeMap<String, String>) -> Result<ClientProperties, String> {
         let path = path.map(|path| values::path(path.into())).transpose()?;
         let pairs = path.as_deref().map(text_file::read_properties).transpose().map_err(|error| error.to_string())?;
         let mut pairs = pairs.unwrap_or_default();
@@ -46,7 +46,7 @@ impl ClientProperties {
     }
 
     /// As Kafka's tools do, takes a login that the protocol needs and the properties lack from the section `KafkaClient`.
-    pub fn complete_login(&mut self, jaas_file: &Path) -> Result<(), String> {
+    pub(crate) fn complete_login(&mut self, jaas_file: &Path) -> Result<(), String> {
         if !self.protocol.starts_with("SASL") || self.credentials.uses_sasl() {
             return Ok(());
         }
@@ -59,27 +59,31 @@ impl ClientProperties {
         Ok(())
     }
 
-    pub fn set_default(&mut self, key: &str, value: &str) {
+    pub(crate) fn set_default(&mut self, key: &str, value: &str) {
         self.rest.entry(key.to_owned()).or_insert_with(|| value.to_owned());
     }
 
     /// If so, the variables for TLS and logins do not apply.
-    pub fn decides_security(&self) -> bool {
+    pub(crate) fn decides_security(&self) -> bool {
         self.path.is_some() || !self.protocol.is_empty()
     }
 
     /// For messages.
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         self.path.as_ref().map_or_else(|| "the client's properties".to_owned(), |path| path.display().to_string())
     }
 
     /// Removes and parses a setting that the command applies.
-    pub fn take<T>(&mut self, key: &str, parse: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, Failure> {
+    pub(crate) fn take<T>(
+        &mut self,
+        key: &str,
+        parse: impl Fn(&str) -> Result<T, String>,
+    ) -> Result<Option<T>, Failure> {
         let value = self.rest.remove(key).map(|value| parse(&value)).transpose();
         value.map_err(|cause| Failure::usage(format!("{}: {key}: {cause}", self.name())))
     }
 
-    pub fn note_unused(&self) {
+    pub(crate) fn note_unused(&self) {
         if !self.rest.is_empty() {
             let keys: Vec<&str> = self.rest.keys().map(String::as_str).collect();
             note(&format!("{}: not used by this command: {}", self.name(), keys.join(", ")));

@@ -10,7 +10,7 @@ use thalweg_security::Secret;
 use thalweg_security::stores::{ClientStores, Passwords, Store, allowed_cipher_suites};
 
 /// The files, which flags can name too.
-pub struct TlsFiles {
+pub(crate) struct TlsFiles {
     pub ca: Option<PathBuf>,
     pub certificate: Option<PathBuf>,
     pub key: Option<PathBuf>,
@@ -19,7 +19,7 @@ pub struct TlsFiles {
 /// The settings that have no flag. `Debug` shows none of them.
 #[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct TlsSettings {
+pub(crate) struct TlsSettings {
     ca_pem: Option<String>,
     certificate_pem: Option<String>,
     key_pem: Option<String>,
@@ -32,7 +32,7 @@ pub struct TlsSettings {
 
 impl TlsSettings {
     /// Removes the keys that it applies.
-    pub fn take(pairs: &mut BTreeMap<String, String>) -> Result<(TlsFiles, TlsSettings), String> {
+    pub(crate) fn take(pairs: &mut BTreeMap<String, String>) -> Result<(TlsFiles, TlsSettings), String> {
         let mut any = |keys: &[&str]| keys.iter().find_map(|key| pairs.remove(*key).filter(|value| !value.is_empty()));
         if let Some(key) =
             ["ssl.crl.location", "ssl.engine.factory.class"].into_iter().find(|key| any(&[*key]).is_some())
@@ -94,7 +94,7 @@ impl TlsSettings {
     }
 
     /// A file overrides PEM text.
-    pub fn stores(&self, files: TlsFiles) -> ClientStores {
+    pub(crate) fn stores(&self, files: TlsFiles) -> ClientStores {
         let secret = |text: &Option<String>| text.clone().map(Secret::new);
         let store = |file: Option<PathBuf>, name: &'static str, text: &Option<String>| {
             file.map(Store::File).or_else(|| secret(text).map(|text| Store::Pem { name, text }))
@@ -115,13 +115,13 @@ impl TlsSettings {
     }
 
     /// For a trust store from elsewhere, which must not inherit the weaker check.
-    pub fn forget_trust(&mut self) {
+    pub(crate) fn forget_trust(&mut self) {
         (self.ca_pem, self.accepts_any_name) = (None, false);
     }
 
     /// Fills the gaps from `fallback`.
     #[must_use]
-    pub fn or(self, fallback: TlsSettings) -> TlsSettings {
+    pub(crate) fn or(self, fallback: TlsSettings) -> TlsSettings {
         TlsSettings {
             key_pem: self.key_pem.or(fallback.key_pem.filter(|_| self.certificate_pem.is_none())),
             ca_pem: self.ca_pem.or(fallback.ca_pem),
@@ -134,15 +134,15 @@ impl TlsSettings {
         }
     }
 
-    pub fn has_trust(&self) -> bool {
+    pub(crate) fn has_trust(&self) -> bool {
         self.ca_pem.is_some()
     }
 
-    pub fn has_certificate(&self) -> bool {
+    pub(crate) fn has_certificate(&self) -> bool {
         self.certificate_pem.is_some()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == TlsSettings::default()
     }
 }

@@ -71,7 +71,7 @@ impl Translation<'_> {
 }
 
 /// The JAAS files besides `applied` that have users, or cannot be read. `is_enabled`: the node reads the broker's file.
-pub fn unapplied_files(
+pub(crate) fn unapplied_files(
     environment: &BTreeMap<String, String>,
     image: Option<&Image>,
     applied: Option<&Path>,

@@ -16,7 +16,7 @@ use thalweg_broker::config::{Properties, jaas};
 use thalweg_common::text_file;
 use thalweg_security::secret_file_name;
 
-pub use self::jaas_file::unapplied_files;
+pub(super) use self::jaas_file::unapplied_files;
 use super::image::Image;
 use super::security::DroppedSetting;
 use super::sources::{Choices, unreadable};
@@ -24,7 +24,7 @@ use super::{Listener, Settings};
 
 /// What [`apply`] did.
 #[derive(Default)]
-pub struct Outcome {
+pub(super) struct Outcome {
     /// The images' own variables that were read or have no purpose here.
     pub known_variables: Vec<String>,
     /// Those among them that have no effect.
@@ -49,7 +49,7 @@ struct Translation<'a> {
 
 /// # Errors
 /// A file that a secured listener needs is unreadable or malformed, or the variables do not fit together.
-pub fn apply(
+pub(super) fn apply(
     settings: &mut Settings,
     environment: &BTreeMap<String, String>,
     image: Option<&Image>,
