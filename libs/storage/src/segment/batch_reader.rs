@@ -47,8 +47,12 @@ impl<'a> BatchReader<'a> {
     fn bytes(&mut self, position: u64, wanted: usize) -> io::Result<&[u8]> {
         let buffer_end = self.buffer_position + self.buffer.len() as u64;
         if position < self.buffer_position || position + wanted as u64 > buffer_end {
-            self.buffer.resize(self.end.saturating_sub(position).min(BUFFER_BYTES) as usize, 0);
-            let count = self.file.read_at(&mut self.buffer, position)?;
+            let len = self.end.saturating_sub(position).min(BUFFER_BYTES) as usize;
+            if self.buffer.len() < len {
+                // Unlike `resize`, this zeroes no byte one at a time in a development build.
+                self.buffer = vec![0; len];
+            }
+            let count = self.file.read_at(&mut self.buffer[..len], position)?;
             self.buffer.truncate(count);
             self.buffer_position = position;
         }
