@@ -151,8 +151,10 @@ impl Coordinators {
     /// Asks `address` first.
     #[must_use]
     pub(crate) fn preferring(mut self, address: Option<&str>) -> Coordinators {
-        self.addresses.extend(address.map(str::to_owned));
-        self.addresses.sort_by_key(|known| Some(known.as_str()) != address);
+        if let Some(address) = address {
+            self.addresses.retain(|known| known != address);
+            self.addresses.insert(0, address.to_owned());
+        }
         self
     }
 
@@ -270,8 +272,8 @@ impl Coordinators {
             Source::Brokers { addresses: broker, .. } if matches!(&self.addresses[..], [only] if is_loopback(only)) => {
                 format!(
                     "no coordinator leader responds ({answers}); the coordinator of {broker} listens only on the loopback address \
-                 of its own machine, as a lone node with logins and without node identity always does: run the command on that \
-                 machine or in that container, as the node's user or root"
+                     of its own machine, as a lone node with logins and without node identity always does: run the command on that \
+                     machine or in that container, as the node's user or root"
                 )
             }
             Source::Named => format!(
