@@ -141,6 +141,10 @@ pub(crate) async fn with_right(
 
 pub fn principal(text: &str) -> Result<String, String> {
     match text.split_once(':') {
+        // A Deny for such a name would miss the user that was meant.
+        None if text.starts_with(['“', '”', '„', '‘', '’', '«']) => {
+            Err("the name begins with a typographic quote; use plain quotes, or User:NAME if it is meant".to_owned())
+        }
         None if !text.is_empty() => Ok(format!("User:{text}")),
         Some(("User", name)) if !name.is_empty() => Ok(text.to_owned()),
         Some(("Group", WILDCARD)) => Err("a group has no wildcard; User:* is everyone".to_owned()),

@@ -59,6 +59,7 @@ fn an_error_names_its_line_and_its_cause() {
         ("users:\n  NULL:", "a.yaml:2: a name is missing"),
         ("teams:\n  a: {prefix: a., owners: [ann, NULL]}", "a.yaml:2: a value is missing"),
         ("acls:\n- {principal: Null, topic: a, operations: read}", "a.yaml:2: a value is missing"),
+        ("acls:\n- {principal: “ann”, topic: a, operations: read}", "a.yaml:2: the name begins with a typographic"),
         ("teams:\n  a: {prefix: a., owners: [CN=ann,OU=dev]}", "a.yaml:2: a comma splits this name"),
         ("teams:\n  a: {prefix: a., owners: [User:CN=ann, OU=dev]}", "a.yaml:2: a comma splits this name"),
         ("teams:\n  a: {prefix: a., owners: [CN=ann,CN=Users]}", "a.yaml:2: a comma splits this name"),
