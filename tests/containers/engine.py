@@ -55,10 +55,10 @@ def release_binary() -> Path:
 
 
 def deploy_files(commit: str) -> Path:
-    """A tree that holds the folder `deploy` of an earlier commit."""
+    """A tree that holds the folder `deploy` and the licence of an earlier commit."""
     tree = machine.state() / commit
     if not tree.exists():
         tree.mkdir()
-        call("git", "-c", "safe.directory=*", "archive", "--output", tree / "deploy.tar", commit, "deploy")
+        call("git", "-c", "safe.directory=*", "archive", "--output", tree / "deploy.tar", commit, "deploy", "LICENSE")
         call("tar", "-x", "-C", tree, "-f", tree / "deploy.tar")
     return tree
