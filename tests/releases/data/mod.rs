@@ -192,6 +192,8 @@ fn an_upgrade_from_97cc81f6_logs_no_warning() {
         cluster.until_ok(&cluster.as_admin("cluster health --strict"));
     }
     cluster.until_ok(&cluster.as_admin("cluster upgrade finalize"));
+    // The source has promoted its copy of this topic, and would rightly warn of further records here.
+    cluster.expected["topics"].as_object_mut().unwrap().remove("swapped");
     cluster.append_to_every_partition();
     assert_eq!(warnings_during_change(&cluster.log()[start_bytes..]), [""; 0]);
 }
