@@ -95,8 +95,8 @@ fn a_node_does_not_begin_on_the_bare_path_of_a_disk_that_is_not_mounted() {
     let mut earlier = node_with_record(&old, "a");
     earlier.kill();
     let entry = |point: &Path| format!("LABEL=x {} ext4 nofail\n", point.display().to_string().replace(' ', "\\040"));
-    fs::write(&table, format!("# {}{}{}", entry(&root.join("other")), entry(&point), entry(&root.join("data/logs"))))
-        .unwrap();
+    let (other, logs) = (entry(&root.join("other")), entry(&root.join("data/logs")));
+    fs::write(&table, format!("# {other}{}{}{logs}", other.replace("ext4", "tmpfs"), entry(&point))).unwrap();
     run("mount", &["--bind".as_ref(), &table, "/etc/fstab".as_ref()]);
 
     for (data_dir, missing) in [(new.clone(), point.clone()), (root.join("data"), root.join("data/logs"))] {

@@ -24,7 +24,8 @@ pub(crate) fn check(dir: &Path, marker: &str) -> Result<()> {
         return Ok(());
     }
     let depth = |point: &Path| point.components().count();
-    let mounted_depth = mount_points(&mounted).filter(|point| dir.starts_with(point)).map(|point| depth(&point)).max();
+    let above = mounts(&mounted).filter(|(point, _)| dir.starts_with(point));
+    let mounted_depth = above.map(|(point, _)| depth(&point)).max();
 
     for (point, source) in configured() {
         // A disk that is mounted further down holds the directory, whatever is missing above it.
@@ -41,23 +42,28 @@ pub(crate) fn check(dir: &Path, marker: &str) -> Result<()> {
     Ok(())
 }
 
-/// Each mount point of fstab(5) and of the administrator's systemd.mount(5) units, with the file that names it.
+/// Each mount point of a disk in fstab(5) and in the administrator's systemd.mount(5) units, with the file that names it.
 fn configured() -> Vec<(PathBuf, PathBuf)> {
     let table = fs::read(FSTAB).unwrap_or_default();
-    let mut all = Vec::from_iter(mount_points(&table).map(|point| (point, PathBuf::from(FSTAB))));
+    let disks = mounts(&table).filter(|(_, kind)| *kind != b"tmpfs");
+    let mut all = Vec::from_iter(disks.map(|(point, _)| (point, PathBuf::from(FSTAB))));
     let units = fs::read_dir(UNITS).into_iter().flatten().flatten().map(|entry| entry.path());
     for unit in units.filter(|path| path.extension().is_some_and(|extension| extension == "mount")) {
         let text = fs::read_to_string(&unit).unwrap_or_default();
         let point = text.lines().find_map(|line| line.trim().strip_prefix("Where="));
+        let point = point.filter(|_| !text.lines().any(|line| line.trim() == "Type=tmpfs"));
         all.extend(point.map(|point| (PathBuf::from(point.trim()), unit)));
     }
     all.into_iter().filter(|(point, _)| point.is_absolute()).map(|(point, source)| (resolved(&point), source)).collect()
 }
 
-/// The second field of each line, in the format of fstab(5).
-fn mount_points(table: &[u8]) -> impl Iterator<Item = PathBuf> {
+/// The mount point and the type of each line, in the format of fstab(5).
+fn mounts(table: &[u8]) -> impl Iterator<Item = (PathBuf, &[u8])> {
     let lines = table.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii_start().starts_with(b"#"));
-    lines.filter_map(|line| line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty()).nth(1)).map(unescaped)
+    lines.filter_map(|line| {
+        let mut fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());
+        Some((unescaped(fields.nth(1)?), fields.next().unwrap_or_default()))
+    })
 }
 
 /// A space is written `\040`.
