@@ -25,6 +25,7 @@ const EXEMPT: &[&str] = &[
     "thalweg/node/src/config/cgroup.rs",
     "thalweg/node/src/config/kafka/image.rs",
     "thalweg/node/src/data_dir/kafka.rs",
+    "thalweg/node/src/data_dir/mounts.rs",
     "broker/src/api/documented.rs",
     "broker/src/partition/tier/read/testing.rs",
 ];
