@@ -2,14 +2,13 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/binary"
 	"flag"
 	"fmt"
 	"iter"
 	"log"
 	"math"
-	mathrand "math/rand/v2"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"slices"
@@ -31,10 +30,7 @@ var (
 	external      = flag.String("external", "", "stock: a program that produces in place of franz-go")
 )
 
-const (
-	stockValueBytes = 1024
-	backlogMax      = 250_000
-)
+const backlogMax = 250_000
 
 // Of franz-go producers with a rate.
 var (
@@ -85,7 +81,7 @@ func stock(ctx context.Context) {
 	if *external != "" {
 		start = startExternalProducers
 	}
-	pause, stop := start(ctx)
+	pause, stop := start(ctx, stockValues())
 	if *recordRate == 0 {
 		stop = limitBacklog(ctx, func() int64 { return sum(ends) + consumed.Load() }, pause, stop)
 	}
@@ -189,12 +185,7 @@ func sum(offsets kadm.ListedOffsets) (total int64) {
 	return total
 }
 
-func startOwnProducers(ctx context.Context) (pause func(bool), stop func()) {
-	values := [][]byte{make([]byte, stockValueBytes)}
-	must(rand.Read(values[0]))
-	if *sendsLogLines {
-		values = logLines()
-	}
+func startOwnProducers(ctx context.Context, values [][]byte) (pause func(bool), stop func()) {
 	var isPaused, isStopping atomic.Bool
 	var producers sync.WaitGroup
 	options := producerOptions()
@@ -218,7 +209,7 @@ func startOwnProducers(ctx context.Context) (pause func(bool), stop func()) {
 	began := time.Now()
 	for number, client := range clients {
 		producers.Go(func() {
-			for due := began.Add(time.Duration(number) * offset); !isStopping.Load(); {
+			for due, index := began.Add(time.Duration(number)*offset), number; !isStopping.Load(); index += len(clients) {
 				for isPaused.Load() {
 					time.Sleep(time.Millisecond)
 				}
@@ -228,7 +219,7 @@ func startOwnProducers(ctx context.Context) (pause func(bool), stop func()) {
 					due = due.Add(time.Duration(len(clients)) * time.Second / time.Duration(*recordRate))
 					time.Sleep(time.Until(due))
 				}
-				client.Produce(ctx, recordDueAt(due, values[mathrand.IntN(len(values))]), delivered)
+				client.Produce(ctx, recordDueAt(due, values[index%len(values)]), delivered)
 			}
 			check(client.Flush(ctx))
 		})
@@ -251,13 +242,14 @@ func sendFirstRecords(ctx context.Context, clients []*kgo.Client, value []byte) 
 func recordDueAt(due time.Time, value []byte) *kgo.Record {
 	key := make([]byte, 16)
 	binary.BigEndian.PutUint64(key, uint64(due.UnixMicro()))
-	binary.BigEndian.PutUint64(key[8:], mathrand.Uint64())
+	binary.BigEndian.PutUint64(key[8:], rand.Uint64())
 	return kgo.KeySliceRecord(key, value)
 }
 
-// The program gets the broker, the topic and the rate, and produces until its standard input ends.
-func startExternalProducers(ctx context.Context) (pause func(bool), stop func()) {
-	command := exec.CommandContext(ctx, *external, *broker, *topic, strconv.Itoa(*recordRate))
+// The program gets the broker, the topic, the rate and a file of values, and produces until its standard input ends.
+func startExternalProducers(ctx context.Context, values [][]byte) (pause func(bool), stop func()) {
+	command := exec.CommandContext(ctx, *external, *broker, *topic, strconv.Itoa(*recordRate), "/dev/fd/3")
+	command.ExtraFiles = []*os.File{valuesFile(values)}
 	command.Stderr = os.Stderr
 	input := must(command.StdinPipe())
 	check(command.Start())
