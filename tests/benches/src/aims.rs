@@ -25,6 +25,8 @@ impl Aim {
     pub(crate) const STOCK_RATE: Aim = Aim { statement: "top rate: at least Kafka's", bound: Bound::TimesAtLeast(1.0) };
     pub(crate) const STOCK_RATE_GOAL: Aim =
         Aim { statement: "goal: top rate at least 1.2x Kafka's", bound: Bound::TimesAtLeast(1.2) };
+    pub(crate) const STOCK_SYNCED_RATE: Aim =
+        Aim { statement: "top rate: at least twice Kafka's at equal durability", bound: Bound::TimesAtLeast(2.0) };
     pub(crate) const STOCK_SCALING: Aim = Aim {
         statement: "top rate with 1,000 partitions: at least 0.7x that with 12",
         bound: Bound::TimesAtLeast(0.7),

@@ -1,4 +1,4 @@
-//! Default settings against default settings: stock producers, keyed records, many partitions.
+//! Stock producers, keyed records and many partitions, beside Kafka on its defaults and at equal durability.
 
 use std::time::Instant;
 
@@ -7,7 +7,7 @@ use anyhow::{Result, anyhow};
 use super::pair::Pair;
 use super::{Bench, FIXED_RATE, series};
 use crate::aims::Aim;
-use crate::load::Sample;
+use crate::load::{Sample, Target};
 use crate::machine::write_synced;
 use crate::report::{Report, Table};
 use crate::stats::{Series, mb_per_s};
@@ -17,6 +17,7 @@ pub(super) fn one_node(bench: &Bench, pair: &Pair, report: &mut Report) -> Resul
     report.paragraph(&format!(
         "The [stock load](#method) runs for {} s without a limit, and as long at 10,000 records a second. The top rate and its \
          worst second are in 1000 records a second. Latency and CPU belong to the fixed rate. \
+         *Synced* Kafka has `flush.messages=1`, and so syncs before it acknowledges, as Thalweg does. \
          A system marked † did not keep up with the fixed rate, so its latency includes a growing backlog.",
         bench.scaled(bench.long_turn).as_secs()
     ));
@@ -36,6 +37,17 @@ pub(super) fn three_nodes(bench: &Bench, pair: &Pair, report: &mut Report) -> Re
 /// The producer library and the number of partitions.
 type Row = (&'static str, u32);
 
+/// A system, and the settings of its topics.
+type Side = (Target, &'static [&'static str]);
+
+/// Thalweg, then Kafka on its defaults and at equal durability, if it was fetched.
+fn sides(pair: &Pair) -> Vec<Side> {
+    let targets = pair.targets();
+    let synced = targets.get(1).map(|kafka| Target { name: format!("{}, synced", kafka.name), ..kafka.clone() });
+    let on_defaults = targets.into_iter().map(|target| (target, &[][..]));
+    on_defaults.chain(synced.map(|target| (target, &["flush.messages=1"][..]))).collect()
+}
+
 fn compare(bench: &Bench, pair: &Pair, rows: &[Row], report: &mut Report) -> Result<()> {
     let name = |(producer, partitions): Row| format!("{producer}, {} x {partitions}", pair.node_count);
     let rows: Vec<Row> = rows.iter().copied().filter(|row| bench.wants(&name(*row))).collect();
@@ -48,7 +60,7 @@ fn compare(bench: &Bench, pair: &Pair, rows: &[Row], report: &mut Report) -> Res
     let (mut table, mut with_few) = (Table::new(&HEADER), None);
     for ((&row, fixed), top) in rows.iter().zip(fixed).zip(top) {
         let mut medians = Vec::new();
-        for ((target, fixed), top) in pair.targets().into_iter().zip(fixed).zip(top) {
+        for (((target, _), fixed), top) in sides(pair).into_iter().zip(fixed).zip(top) {
             let figures = [
                 series(&top, |run| run.records_per_s / 1000.0),
                 series(&top, |run| run.worst_second_records / 1000.0),
@@ -63,10 +75,11 @@ fn compare(bench: &Bench, pair: &Pair, rows: &[Row], report: &mut Report) -> Res
             table.row([load, system].into_iter().chain(figures.iter().map(Series::show)).collect());
             medians.push(figures.map(|figure| figure.median()));
         }
-        let [ours, kafka] = medians[..] else { continue };
+        let [ours, kafka, synced] = medians[..] else { continue };
         let [rate, _, _, p99, p999, cpu] = std::array::from_fn(|column| ours[column] / kafka[column]);
         report.judge(&Aim::STOCK_RATE, &name(row), rate);
         report.judge(&Aim::STOCK_RATE_GOAL, &name(row), rate);
+        report.judge(&Aim::STOCK_SYNCED_RATE, &name(row), ours[0] / synced[0]);
         report.judge(&Aim::STOCK_LATENCY, &name(row), p99.max(p999));
         report.judge(&Aim::STOCK_CPU, &name(row), cpu);
         report.judge(&Aim::STOCK_CPU_GOAL, &name(row), cpu);
@@ -97,11 +110,12 @@ fn measure(bench: &Bench, pair: &Pair, (producer, partitions): Row, rate: u32) -
     // Retention deletes whole segments, so a log grows to twice its limit.
     let touched_bytes = if bench.quick { 0 } else { 2 * kept_bytes * pair.node_count };
     let mut turn = 0;
-    bench.turns(touched_bytes, &pair.targets(), |target| {
+    bench.turns(touched_bytes, &sides(pair), |(target, settings)| {
         turn += 1;
         let mut load = bench.stock_load(&format!("{producer}-{partitions}-{rate}-{turn}"), rate)?;
         load.duration = bench.scaled(bench.long_turn);
         load.settings = vec![format!("segment.bytes={segment_bytes}"), format!("retention.bytes={segment_bytes}")];
+        load.settings.extend(settings.iter().copied().map(str::to_owned));
         if producer != "franz-go" {
             load.client.producer = Some(bench.software.get(producer).map_err(|reason| anyhow!(reason))?.place.clone());
         }
