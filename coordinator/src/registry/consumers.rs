@@ -6,7 +6,7 @@ use thalweg_model::{ErrorCode, mutant};
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     ChangeConsumerGroup, CommitOffset, ConsumerGroupRecord, ConsumerMember, ConsumerMemberRecord, ConsumerSubscription,
-    ConsumerSubscriptionRecord, FetchGroupOffsets, GroupCommit, GroupRecord, KafkaError, Record,
+    ConsumerSubscriptionRecord, FetchGroupOffsets, GroupCommit, GroupRecord, KafkaError, PartitionSet, Record,
 };
 
 use super::context::Context;
@@ -166,8 +166,7 @@ pub(crate) fn check_other_epoch(
     commit: &GroupCommit,
 ) -> Result<(), KafkaError> {
     let is_kept = |offset: &CommitOffset| {
-        let topic = state.topic(&offset.topic).map(|topic| topic.id);
-        let sets = member.assigned.iter().chain(&member.revoking).filter(|set| Some(set.topic_id()) == topic);
+        let sets = owned_in(state, member, &offset.topic);
         sets.filter_map(|set| set.epochs.get(set.partitions.binary_search(&offset.partition).ok()?))
             .any(|since| *since <= commit.generation_id || mutant!("assign-partition-epoch"))
     };
@@ -175,6 +174,17 @@ pub(crate) fn check_other_epoch(
         return Ok(());
     }
     Err(stale_epoch(member, commit.generation_id))
+}
+
+/// The member's assigned and revoked partitions of one topic. Both of its lists are sorted by topic id.
+pub(super) fn owned_in<'a>(
+    state: &State,
+    member: &'a ConsumerMember,
+    name: &str,
+) -> impl Iterator<Item = &'a PartitionSet> + use<'a> {
+    let topic = state.topic(name).map(|topic| topic.id);
+    let lists = [&member.assigned, &member.revoking].into_iter();
+    lists.filter_map(move |sets| sets.get(sets.binary_search_by_key(&topic?, PartitionSet::topic_id).ok()?))
 }
 
 pub(crate) fn check_fetch(state: &State, request: &FetchGroupOffsets) -> Result<(), KafkaError> {

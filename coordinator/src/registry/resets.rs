@@ -17,12 +17,16 @@ use thalweg_proto::{LEVEL_OF_RESETS, LEVEL_OF_SAFE_DEFAULTS};
 
 use super::context::Context;
 use super::lifecycle::RewoundTopic;
-use super::persistent::Map;
+use super::persistent::{Map, Set, shrink, upsert};
 use super::state::{State, id_bytes, topic_id};
 use super::{features, shares, starts};
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Resets(Map<String, GroupReset>);
+pub(crate) struct Resets {
+    by_group: Map<String, GroupReset>,
+    /// By name, each topic with the groups whose reset has it. Invariant: no set is empty.
+    groups_by_topic: Map<String, Set<String>>,
+}
 
 /// By topic and partition.
 type Moves<'a> = BTreeMap<&'a str, BTreeMap<i32, Move<'a>>>;
@@ -42,20 +46,27 @@ struct Move<'a> {
 
 impl Resets {
     pub(super) fn replay(&mut self, record: &GroupResetRecord) {
+        let id = &record.group_id;
+        for topic in self.by_group.get(id).into_iter().flat_map(|before| &before.topics) {
+            shrink(&mut self.groups_by_topic, &topic.name, |groups| groups.remove_mut(id) && groups.is_empty());
+        }
+        for topic in record.reset.iter().flat_map(|after| &after.topics) {
+            upsert(&mut self.groups_by_topic, &topic.name, |groups| groups.insert_mut(id.clone()));
+        }
         match &record.reset {
-            Some(reset) => self.0.insert_mut(record.group_id.clone(), detached(reset)),
-            None => drop(self.0.remove_mut(&record.group_id)),
+            Some(reset) => self.by_group.insert_mut(id.clone(), detached(reset)),
+            None => drop(self.by_group.remove_mut(id)),
         }
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = Kind> {
-        self.0.iter().map(|(id, reset)| kind(id, Some(reset.clone())))
+        self.by_group.iter().map(|(id, reset)| kind(id, Some(reset.clone())))
     }
 }
 
 /// The group's last reset, without the topics that were deleted since.
 pub(crate) fn last(state: &State, group_id: &str) -> Option<GroupReset> {
-    let mut reset = state.resets.0.get(group_id)?.clone();
+    let mut reset = state.resets.by_group.get(group_id)?.clone();
     reset.topics.retain(|one| exists(state, one));
     for one in reset.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
         (one.former_state, one.restored_end_offset) = (None, None);
@@ -65,7 +76,7 @@ pub(crate) fn last(state: &State, group_id: &str) -> Option<GroupReset> {
 
 /// The time of the group's last reset, and one of its partitions.
 pub(super) fn partition<'a>(state: &'a State, id: &str, topic: &str, index: i32) -> Option<(i64, &'a ResetPartition)> {
-    let GroupReset { reset_at_ms, topics, .. } = state.resets.0.get(id)?;
+    let GroupReset { reset_at_ms, topics, .. } = state.resets.by_group.get(id)?;
     let topic = &topics[topics.binary_search_by(|one| one.name.as_str().cmp(topic)).ok()?];
     let at = topic.partitions.binary_search_by_key(&index, |one| one.partition).ok()?;
     exists(state, topic).then_some((*reset_at_ms, &topic.partitions[at]))
@@ -73,7 +84,7 @@ pub(super) fn partition<'a>(state: &'a State, id: &str, topic: &str, index: i32)
 
 /// Forgets the topics whose state a share group has deleted. An undo would take what a later start skips for finished.
 pub(super) fn without_topics(state: &State, id: &str, deleted: &BTreeSet<TopicId>) -> Option<Kind> {
-    let stored = state.resets.0.get(id).filter(|_| keeps_states(state))?;
+    let stored = state.resets.by_group.get(id).filter(|_| keeps_states(state))?;
     let mut reset = stored.clone();
     reset.topics.retain(|topic| !topic_id(&topic.topic_id).is_ok_and(|topic| deleted.contains(&topic)));
     (reset.topics.len() < stored.topics.len()).then(|| kind(id, Some(reset).filter(|reset| !reset.topics.is_empty())))
@@ -142,7 +153,7 @@ pub(super) fn of_share_group(
 }
 
 pub(super) fn group_removals(state: &State, id: &str) -> Vec<Record> {
-    Vec::from_iter(state.resets.0.contains_key(id).then(|| Record { kind: Some(kind(id, None)) }))
+    Vec::from_iter(state.resets.by_group.contains_key(id).then(|| Record { kind: Some(kind(id, None)) }))
 }
 
 /// An undo would return to offsets from before the failover, which may now be those of other records.
@@ -150,8 +161,7 @@ pub(super) fn rewound(state: &State, _: &Context, topic: &RewoundTopic<'_>) -> V
     if state.feature_level(features::VERSION) < LEVEL_OF_SAFE_DEFAULTS {
         return Vec::new();
     }
-    let outdated = state.resets.0.iter().filter(|(_, reset)| reset.topics.iter().any(|one| one.name == topic.name));
-    outdated.map(|(id, _)| kind(id, None)).collect()
+    state.resets.groups_by_topic.get(topic.name).into_iter().flatten().map(|id| kind(id, None)).collect()
 }
 
 fn remembered(state: &State, context: &Context, id: &str, user: &str, moves: &Moves<'_>) -> Option<Kind> {
@@ -178,7 +188,7 @@ fn remembered(state: &State, context: &Context, id: &str, user: &str, moves: &Mo
 
 /// Whether the command only repeats the stored reset, as a client does after a timeout. Storing it would lose the former offsets.
 fn is_repeated(state: &State, id: &str, moves: &Moves<'_>) -> bool {
-    let Some(stored) = state.resets.0.get(id) else { return false };
+    let Some(stored) = state.resets.by_group.get(id) else { return false };
     moves.iter().all(|(name, steps)| {
         let found = stored.topics.binary_search_by(|one| one.name.as_str().cmp(name)).map(|at| &stored.topics[at]);
         let Some(topic) = found.ok().filter(|topic| exists(state, topic)) else { return false };
@@ -234,3 +244,28 @@ const METADATA_BYTES_PER_PARTITION: usize = 512;
 /// Of the former states of a share group.
 const STATE_BYTES_MAX: usize = 2 << 20;
 const USER_BYTES_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_lists_the_groups_whose_last_reset_has_it() {
+        let mut resets = Resets::default();
+        let mut replay = |id: &str, names: Option<&[&str]>| {
+            let topic = |name: &&str| ResetTopic { name: (*name).to_owned(), ..ResetTopic::default() };
+            let reset =
+                names.map(|names| GroupReset { topics: names.iter().map(topic).collect(), ..GroupReset::default() });
+            resets.replay(&GroupResetRecord { group_id: id.to_owned(), reset });
+            let listed = resets
+                .groups_by_topic
+                .iter()
+                .map(|(name, ids)| ids.iter().fold(format!("{name}:"), |all, id| all + id));
+            Vec::from_iter(listed).join(" ")
+        };
+        assert_eq!(replay("g", Some(&["a", "b"])), "a:g b:g");
+        assert_eq!(replay("h", Some(&["b"])), "a:g b:gh");
+        assert_eq!(replay("g", Some(&["b", "c"])), "b:gh c:g");
+        assert_eq!(replay("g", None), "b:h");
+    }
+}

@@ -81,15 +81,18 @@ fn position(record: &Record) -> Option<(&str, &[u8], i32, i64)> {
 fn is_short(state: &State, stored: &GroupPauseRecord, written: &Positions) -> bool {
     let Some(pause) = &stored.pause else { return false };
     written.iter().filter(|(topic, _)| is_paused(state, pause, **topic)).any(|(topic, offsets)| {
-        let Some(hold) = stored.holds.iter().find(|hold| hold.topic_id == topic.0[..]) else { return true };
+        let Ok(at) = stored.holds.binary_search_by(|hold| hold.topic_id[..].cmp(&topic.0)) else { return true };
+        let hold = &stored.holds[at];
         offsets.iter().any(|(index, offset)| hold.offsets.get(*index as usize).is_some_and(|held| offset < held))
     })
 }
 
 fn is_paused(state: &State, pause: &GroupPause, topic: TopicId) -> bool {
-    pause.topics.is_empty() || pause.topics.iter().any(|one| Some(one.name.as_str()) == state.topic_name(topic))
+    let is_named = |name: &str| pause.topics.binary_search_by(|one| one.name.as_str().cmp(name)).is_ok();
+    pause.topics.is_empty() || state.topic_name(topic).is_some_and(is_named)
 }
 
+/// Sorted by topic id.
 fn holds(state: &State, context: &Context, new: &GroupPauseRecord, written: Option<&Positions>) -> Vec<TombstoneHold> {
     let id = &new.group_id;
     let earlier = state.pauses.record(id).into_iter().flat_map(|stored| &stored.holds).filter_map(|hold| {

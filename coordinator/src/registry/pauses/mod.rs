@@ -18,6 +18,7 @@ use thalweg_proto::v1::{
 };
 
 use self::table::{Selection, covers, listed, names, selection, sorted};
+use super::consumers::owned_in;
 use super::consumers::{PROTOCOL_TYPE, stale_code};
 use super::context::Context;
 use super::lifecycle::RewoundTopic;
@@ -280,9 +281,7 @@ fn moved(code: ErrorCode, offset: &CommitOffset) -> KafkaError {
 }
 
 fn owns(state: &State, member: &ConsumerMember, offset: &CommitOffset) -> bool {
-    let topic = state.topic(&offset.topic).map(|topic| topic.id);
-    let mut sets = member.assigned.iter().chain(&member.revoking);
-    sets.any(|set| Some(set.topic_id()) == topic && set.partitions.binary_search(&offset.partition).is_ok())
+    owned_in(state, member, &offset.topic).any(|set| set.partitions.binary_search(&offset.partition).is_ok())
 }
 
 /// The change of `moved` that follows from the offsets that a commit stores: a seek adds to it, and an owner's commit removes.

@@ -38,11 +38,13 @@ pub(in crate::registry) fn readers<'a>(
 
 /// For the topics that a command creates: their ids and partition counts, by name.
 pub(in crate::registry) fn in_new_topics(state: &State, topics: &BTreeMap<&str, (TopicId, i32)>) -> Vec<Record> {
+    let subscribed =
+        topics.iter().flat_map(|(name, topic)| state.shares.subscribers_of(name).map(move |id| (id, *topic)));
+    let subscribed: BTreeSet<(&str, (TopicId, i32))> =
+        subscribed.filter(|(id, _)| keeps_place(state, id)).collect_tree();
     let mut records = Vec::new();
-    for (id, group) in state.shares.groups_with_members().filter(|(id, _)| keeps_place(state, id)) {
-        let names = group.members.values().flat_map(|member| &member.topics);
-        let new: BTreeSet<&(TopicId, i32)> = names.filter_map(|name| topics.get(name.as_str())).collect_tree();
-        records.extend(new.into_iter().flat_map(|(topic, count)| starts(id, group, *topic, 0..*count)));
+    for (id, (topic, count)) in subscribed {
+        records.extend(state.shares.group(id).into_iter().flat_map(|group| starts(id, group, topic, 0..count)));
     }
     records
 }

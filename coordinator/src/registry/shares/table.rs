@@ -7,7 +7,7 @@ use thalweg_model::TopicId;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{ShareGroupRecord, ShareKey, ShareMemberRecord, SharePartitionRecord};
 
-use crate::registry::persistent::{Map, Set, upsert};
+use crate::registry::persistent::{Map, Set, shrink, upsert};
 use crate::registry::state::{ReplayError, topic_id};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,6 +16,8 @@ pub(crate) struct ShareTable {
     ids_with_members: Set<String>,
     /// Each topic with the groups that have a partition of it.
     ids_by_topic: Set<(TopicId, String)>,
+    /// By topic name and group: how often members name the topic. Invariant: no count is zero, and no inner map is empty.
+    subscribers: Map<String, Map<String, usize>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -51,6 +53,11 @@ impl ShareTable {
         ids.filter_map(|(_, id)| Some((id.as_str(), self.group(id)?)))
     }
 
+    /// The groups with a member that names the topic, which need not exist.
+    pub(crate) fn subscribers_of(&self, name: &str) -> impl Iterator<Item = &str> + use<'_> {
+        self.subscribers.get(name).into_iter().flat_map(|groups| groups.keys().map(String::as_str))
+    }
+
     /// The partitions of one topic, in order of group id.
     pub(crate) fn partitions_in(&self, topic: TopicId) -> impl Iterator<Item = &SharePartitionRecord> {
         self.groups_in(topic).flat_map(move |(_, group)| group.partitions_of(topic))
@@ -73,14 +80,28 @@ impl ShareTable {
     }
 
     pub(crate) fn replay_member(&mut self, record: &ShareMemberRecord) {
-        let is_empty = upsert(&mut self.groups, &record.group_id, |group| {
-            if record.removed {
-                group.members.remove(&record.member_id);
+        let id = &record.group_id;
+        let (replaced, is_empty) = upsert(&mut self.groups, id, |group| {
+            let replaced = if record.removed {
+                group.members.remove(&record.member_id)
             } else {
-                group.members.insert(record.member_id.clone(), record.clone());
-            }
-            group.members.is_empty()
+                group.members.insert(record.member_id.clone(), record.clone())
+            };
+            (replaced, group.members.is_empty())
         });
+        for name in record.topics.iter().filter(|_| !record.removed) {
+            upsert(&mut self.subscribers, name, |groups| upsert(groups, id, |count| *count += 1));
+        }
+        for name in replaced.iter().flat_map(|member| &member.topics) {
+            shrink(&mut self.subscribers, name, |groups| {
+                shrink(groups, id, |count| {
+                    *count -= 1;
+                    *count == 0
+                });
+                groups.is_empty()
+            });
+        }
+
         if is_empty {
             self.ids_with_members.remove_mut(&record.group_id);
         } else {

@@ -7,6 +7,7 @@ mod classic;
 mod classic_members;
 mod commits;
 mod consumers;
+mod costs;
 mod deleted_topics;
 mod diagnoses;
 mod disconnects;
