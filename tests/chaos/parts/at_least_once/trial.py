@@ -107,7 +107,9 @@ class Trial:
 
     def resume(self, application: Application) -> None:
         if application.is_paused:
-            self.site.do(f"group resume {application.group}")
+            # An undone seek can leave a stopped group without offsets in a topic that its pattern has not matched yet.
+            unread = ["--unread-from=earliest"] if application.subscription == PATTERN else []
+            self.site.do(f"group resume {application.group}", *unread)
             application.is_paused = False
 
     def catch_up(self) -> None:
