@@ -3,7 +3,7 @@
 use kafka_protocol::messages::FindCoordinatorRequest;
 use thalweg_tests::calls::{self, Fetch, append, list_offset, name_library, text, topic_name};
 use thalweg_tests::group::{Join, Member};
-use thalweg_tests::link::committed_offset;
+use thalweg_tests::link::{Pair, committed_offset};
 use thalweg_tests::{Batch, Cli, Cluster, Conn, Node, unique, until, until_value};
 
 use crate::consumer::member::{self, joining};
@@ -141,4 +141,44 @@ fn in_a_partition_with_older_records_a_group_starts_where_its_member_began_at_th
 
     begin("latest", -2);
     until_value("the withdrawal of the start", || position("latest"), |offset| *offset == -1);
+}
+
+/// Method: no group has a position in a partition 0 at the source, so only their subscriptions can give them one here.
+#[test]
+fn a_link_brings_patterns_and_the_names_of_missing_topics() {
+    let pair = Pair::start();
+    let joins = |group: &str, name: &str, pattern: Option<&str>| {
+        let request = joining("m").with_group_id(calls::group_id(group));
+        request.with_subscribed_topic_names(Some(vec![topic_name(name)])).with_subscribed_topic_regex(pattern.map(text))
+    };
+    let pattern = joins("pattern", "other", Some("orders-.*"));
+    let named = [("named", "orders-later"), ("deleted", "orders-later"), ("unrelated", "other")];
+    for request in named.map(|(group, name)| joins(group, name, None)).into_iter().chain([pattern.clone()]) {
+        assert_eq!(member::Member::join(&pair.source, request).leave(-1), 0);
+    }
+    pair.old.ok_with("topic produce orders-unseen", b"first\n");
+    pair.old.ok("topic create orders-sought -p 2");
+    pair.old.ok_with("topic produce orders-sought -p 0", b"first\n");
+    pair.old.ok("group seek pattern -t orders-sought:1 --to earliest");
+    pair.link("--topics orders-.*");
+    let until_listed = |expected: &[&str]| {
+        let is_listed = |list: &str, id: &&str| list.contains(*id) == expected.contains(id);
+        let all = ["deleted", "named", "pattern", "unrelated"];
+        until_value(
+            "the copied groups",
+            || pair.new.ok("group list").out,
+            |list| all.iter().all(|id| is_listed(list, id)),
+        );
+    };
+    until_listed(&["deleted", "named", "pattern"]);
+    pair.old.ok("group delete deleted --yes");
+    until_listed(&["named", "pattern"]);
+
+    pair.new.ok("link promote old");
+    pair.new.ok_with("topic produce orders-later", b"first\n");
+    let _returned = member::Member::join(&pair.target, pattern);
+
+    let position = |group, topic| committed_offset(&mut pair.target.conn(), group, topic).0;
+    assert_eq!(["orders-unseen", "orders-sought", "orders-later"].map(|topic| position("pattern", topic)), [0; 3]);
+    assert_eq!(position("named", "orders-later"), 0);
 }

@@ -88,7 +88,7 @@ pub(crate) fn required_level(kind: &Kind) -> u32 {
         Kind::ChangeLink(change) if reports(change, |kind| matches!(kind, Report::SourceStartOffset(_))) => {
             thalweg_proto::LEVEL_OF_SOURCE_STARTS
         }
-        Kind::ChangeLink(change) if follows_failures(change) => thalweg_proto::LEVEL_OF_SAFE_DEFAULTS,
+        Kind::ChangeLink(change) if follows_more_than_offsets(change) => thalweg_proto::LEVEL_OF_SAFE_DEFAULTS,
         Kind::ChangeStreamsGroup(_) => thalweg_proto::LEVEL_OF_STREAMS_GROUPS,
         Kind::StartAutomaticPlan(_) => thalweg_proto::LEVEL_OF_AUTO_REBALANCE,
         Kind::CommitHeads(_) | Kind::ClaimBucket(_) | Kind::ForgetTopics(_) => thalweg_proto::LEVEL_OF_TIERING,
@@ -114,10 +114,11 @@ fn reports(change: &LinkChange, is_meant: impl Fn(&Report) -> bool) -> bool {
     sent.reports.iter().filter_map(|report| report.kind.as_ref()).any(is_meant)
 }
 
-fn follows_failures(change: &LinkChange) -> bool {
+fn follows_more_than_offsets(change: &LinkChange) -> bool {
     let Some(Change::FollowOffsets(source)) = &change.kind else { return false };
     let mut offsets = source.groups.iter().flat_map(|group| &group.offsets);
     offsets.any(|one| !one.failed.is_empty() || one.unlisted_failures.is_some())
+        || source.groups.iter().any(|group| group.subscription.is_some())
 }
 
 /// A command at the level that it needs.

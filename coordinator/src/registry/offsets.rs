@@ -76,15 +76,15 @@ pub(super) fn commit_records(
     }
 
     if state.group(&commit.group_id).is_none() && !records.is_empty() {
-        let group = GroupRecord {
-            group_id: commit.group_id.clone(),
-            assigned: true,
-            changed_at_ms: context.time.0,
-            ..GroupRecord::default()
-        };
-        records.insert(0, record_of_group(group));
+        records.insert(0, new_group(context, &commit.group_id));
     }
     (GroupCommitResult { errors, reset: Vec::new() }, records)
+}
+
+/// A group that has had no members.
+pub(super) fn new_group(context: &Context, id: &str) -> Record {
+    let (group_id, changed_at_ms) = (id.to_owned(), context.time.0);
+    record_of_group(GroupRecord { group_id, assigned: true, changed_at_ms, ..GroupRecord::default() })
 }
 
 /// Deletes single offsets of a group.

@@ -50,7 +50,10 @@ pub(crate) fn overtaken_groups(state: &State, fetches: &[FetchPosition]) -> Vec<
             }
         }
     }
-    found.into_iter().map(|(id, offsets)| FetchedGroup { group_id: id.to_owned(), error: None, offsets }).collect()
+    found
+        .into_iter()
+        .map(|(id, offsets)| FetchedGroup { group_id: id.to_owned(), offsets, ..Default::default() })
+        .collect()
 }
 
 /// At most the offsets that [`overtaken_groups`] reads. Counting stops above `max`.

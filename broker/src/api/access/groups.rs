@@ -162,7 +162,12 @@ impl Guarded for OffsetFetchRequest {
                 _ => Vec::new(),
             };
             let error_code = denial.map_or(0, ErrorCode::code);
-            groups.push(OffsetFetchResponseGroup { group_id: group.group_id.clone(), topics, error_code });
+            groups.push(OffsetFetchResponseGroup {
+                group_id: group.group_id.clone(),
+                topics,
+                error_code,
+                ..Default::default()
+            });
             denial.is_none()
         });
         Continue(OffsetFetchResponse { groups, ..Default::default() })
@@ -176,6 +181,7 @@ impl Guarded for OffsetFetchRequest {
         let fetched = std::mem::replace(&mut response.groups, denied.groups).into_iter();
         for (group, mut fetched) in response.groups.iter_mut().filter(|group| group.error_code == 0).zip(fetched) {
             fetched.topics.retain(|topic| access.allows(Topic, &topic.name));
+            fetched.subscribed_names.retain(|name| access.allows(Topic, name));
             fetched.topics.append(&mut group.topics);
             *group = fetched;
         }

@@ -5,6 +5,7 @@
 //! - Partitions that are asked for by name have a position inside the log if the group subscribes to them; see [`positions`].
 //! - Versions 1-7 ask for one group; its error is at each partition in version 1, and top-level from 2 on. From version
 //!   8 on there are several groups, each with an error of its own.
+//! - A link also asks what each group subscribes to, and gets that as of the same moment as the offsets.
 
 use std::collections::HashMap;
 
@@ -104,6 +105,7 @@ fn forwarded(group: &OffsetFetchRequestGroup) -> v1::FetchGroupOffsets {
             .collect(),
         member_id: group.member_id.clone(),
         member_epoch: group.member_epoch,
+        wants_subscription: group.wants_subscription,
     }
 }
 
@@ -136,7 +138,16 @@ fn answer((asked, fetched): (OffsetFetchRequestGroup, v1::FetchedGroup)) -> Offs
                 .collect()
         }
     };
-    OffsetFetchResponseGroup { group_id: asked.group_id, topics, error_code: ErrorCode::None.code() }
+    let reports_subscription = fetched.subscription.is_some();
+    let v1::SubscribedTopics { names, patterns } = fetched.subscription.unwrap_or_default();
+    OffsetFetchResponseGroup {
+        group_id: asked.group_id,
+        topics,
+        error_code: ErrorCode::None.code(),
+        reports_subscription,
+        subscribed_names: names,
+        subscribed_patterns: patterns,
+    }
 }
 
 fn topic(name: String, partitions: Vec<OffsetFetchResponsePartitions>) -> OffsetFetchResponseTopics {
@@ -176,7 +187,12 @@ fn group_error(asked: OffsetFetchRequestGroup, code: ErrorCode) -> OffsetFetchRe
         let partitions = asked.partition_indexes.into_iter().map(|index| no_offset(index, code)).collect();
         topic(asked.name, partitions)
     });
-    OffsetFetchResponseGroup { group_id: asked.group_id, topics: topics.collect(), error_code: code.code() }
+    OffsetFetchResponseGroup {
+        group_id: asked.group_id,
+        topics: topics.collect(),
+        error_code: code.code(),
+        ..Default::default()
+    }
 }
 
 /// The answer's form before version 8.
@@ -227,7 +243,7 @@ mod tests {
 
     fn group(offsets: Vec<v1::FetchedOffset>, code: i32) -> v1::FetchedGroup {
         let error = Some(v1::KafkaError { code, message: String::new() });
-        v1::FetchedGroup { group_id: "g".into(), error, offsets }
+        v1::FetchedGroup { group_id: "g".into(), error, offsets, subscription: None }
     }
 
     #[test]

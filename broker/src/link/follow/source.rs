@@ -23,7 +23,7 @@ use crate::machine::link::follow::group_settings::{self, SourceSettings};
 use crate::machine::link::follow::items::{Reach, Wanted};
 use crate::machine::link::follow::offsets::{Failures, Offsets, SourceGroup, SourceOffset, Unread};
 use crate::machine::link::follow::topics::Topics;
-use crate::machine::link::follow::{Catalog, Ends, Selection, SourceTopic, SourceValue, warning};
+use crate::machine::link::follow::{Catalog, Ends, Selection, SourceTopic, SourceValue, subscriptions, warning};
 
 /// The source as of one Metadata response.
 pub(super) struct Source<'a> {
@@ -205,6 +205,7 @@ impl<'a> Source<'a> {
                         has_members: true,
                         has_subscribed: false,
                         offsets: Err(cause),
+                        subscription: None,
                     });
                     // Each further attempt could take a whole timeout.
                     if has_failed {
@@ -216,10 +217,17 @@ impl<'a> Source<'a> {
         let asked: Vec<_> =
             listed.iter().filter(|group| !denials.groups.contains_key(&group.group_id)).cloned().collect();
         let mut found = groups::group_offsets(self.client, &asked).await;
-        self.count(found.values().flatten().map(|offsets| 1 + offsets.len()).sum());
+        let text_count = |one: &groups::Subscription| one.names.len() + one.patterns.len();
+        let entry_count =
+            |one: &groups::GroupPositions| 1 + one.offsets.len() + one.subscription.as_ref().map_or(0, text_count) / 2;
+        self.count(found.values().flatten().map(entry_count).sum());
         for group in listed {
+            let mut subscription = None;
             let offsets = match (found.remove(&group.group_id), denials.groups.get(&group.group_id).cloned()) {
-                (Some(Ok(offsets)), _) => Ok(offsets.into_iter().map(source_offset).collect()),
+                (Some(Ok(positions)), _) => {
+                    subscription = positions.subscription.map(|one| subscriptions::storable(one.names, one.patterns));
+                    Ok(positions.offsets.into_iter().map(source_offset).collect())
+                }
                 (Some(Err(error)), _) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(Vec::new()),
                 (Some(Err(error)), _) => Err(denials.of_group(&group.group_id, &error)),
                 (None, Some(cause)) => Err(Unread::Denied(cause)),
@@ -234,6 +242,7 @@ impl<'a> Source<'a> {
                 id: group.group_id,
                 has_members,
                 offsets,
+                subscription,
             });
         }
         (all, failure.map(|error| denials.classify(&error)))

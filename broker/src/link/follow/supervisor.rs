@@ -358,12 +358,14 @@ impl Supervisor {
                 // The cluster cannot store them.
                 let offsets = groups.iter_mut().flat_map(|group| group.offsets.iter_mut().flatten());
                 offsets.for_each(|offset| offset.failures = Default::default());
+                groups.iter_mut().for_each(|group| group.subscription = None);
             }
             self.follow_deletions(source, local, &groups).await?;
             self.doubts_metadata |= matches!(listing, Some(Unread::Failed(_)));
             let scope_of = |name: &str| match local.topics.get(name) {
                 Some(topic) if topic.is_copied() => Scope::Copied,
                 Some(_) => Scope::Promoted,
+                None if selection.has_topic(name) => Scope::Selected,
                 None => Scope::Outside,
             };
             self.offsets.observe(manager.clock.mono(), groups, listing, scope_of);
@@ -412,7 +414,10 @@ impl Supervisor {
         let deleted = self.deletions.observe(self.links.manager.clock.mono(), local, &source.catalog, groups);
         for groups in batches(deleted, Message::encoded_len) {
             self.change(Kind::DeleteOffsets(v1::SourceOffsets { groups: groups.clone() })).await?;
-            groups.iter().for_each(|group| self.deletions.deleted(group));
+            for group in &groups {
+                self.deletions.deleted(group);
+                self.offsets.deleted(&group.group_id);
+            }
         }
         Ok(())
     }

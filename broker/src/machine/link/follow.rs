@@ -14,6 +14,7 @@ pub(crate) mod offsets;
 pub(crate) mod pauses;
 pub(crate) mod promotion;
 pub(crate) mod starts;
+pub(crate) mod subscriptions;
 pub(crate) mod takeover;
 #[cfg(test)]
 mod tests;

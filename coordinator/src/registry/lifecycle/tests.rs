@@ -162,6 +162,7 @@ fn source_changes() -> Vec<Command> {
         is_share_group,
         has_subscribed: !is_share_group,
         offsets: vec![v1::SourceOffset { topic_id: id_bytes(TOPIC), offset: 3, ..Default::default() }],
+        subscription: None,
     };
     let pause = v1::SourcePause { group_id: "new".into(), pause: Some(v1::GroupPause::default()) };
     let acl = Acl::allow("User:b", Operation::Read, ResourceType::Topic, "t");

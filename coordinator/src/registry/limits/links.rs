@@ -25,6 +25,8 @@ pub(super) fn check(change: &LinkChange) -> Checked {
             let offsets = || source.groups.iter().flat_map(|group| &group.offsets);
             check_count(offsets().count().max(source.groups.len()), PARTITIONS_MAX, "offsets")?;
             check_ids(offsets().map(|offset| offset.topic_id.len()))?;
+            let subscriptions = source.groups.iter().flat_map(|group| &group.subscription);
+            check_strings(subscriptions.flat_map(|one| one.names.iter().chain(&one.patterns)))?;
             return check_strings(
                 source.groups.iter().map(|group| &group.group_id).chain(offsets().map(|one| &one.metadata)),
             );

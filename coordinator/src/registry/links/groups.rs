@@ -1,4 +1,4 @@
-//! A link writes a group's offsets until the group is used here. Until then they do not expire.
+//! A link writes a group's offsets and subscription until the group is used here. Until then they do not expire.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,25 +8,38 @@ use thalweg_proto::v1::linked_item_record::Item;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::{
-    CommitOffset, GroupCommit, KafkaError, LinkRecord, LinkedGroupRecord, LinkedItemRecord, OffsetRecord, Record,
-    ShareCommand, ShareGroupRecord, ShareKey, ShareOffset, ShareReset, ShareState, SourceGroup, SourceOffset, command,
+    CommitOffset, GroupCommit, GroupRecord, KafkaError, LinkRecord, LinkedGroupRecord, LinkedItemRecord, OffsetRecord,
+    Record, ShareCommand, ShareGroupRecord, ShareKey, ShareOffset, ShareReset, ShareState, SourceGroup, SourceOffset,
+    command,
 };
 
 use super::table::LinkId;
 use super::{Change, Checked, invalid, is_finished, record};
 use crate::registry::context::Context;
+use crate::registry::groups::{member_count, record_of_group};
 use crate::registry::outcome::Outcome;
+use crate::registry::starts::linked::{self, Source};
 use crate::registry::state::{State, id_bytes, topic_id};
 use crate::registry::{consumers, error, offsets, shares, starts};
 
 impl<'a> Change<'a> {
     pub(super) fn follow_offsets(&mut self, groups: &[SourceGroup]) -> Vec<Checked> {
         let mut seen = BTreeSet::new();
+        let has_subscriptions = groups.iter().any(|group| group.subscription.is_some());
+        let first_index = has_subscriptions.then(|| self.index_before_topics()).flatten();
         let results = groups.iter().map(|group| match seen.insert(&group.group_id) {
-            true => self.follow_group(group),
+            true => self.follow_group(group, first_index),
             false => Err(invalid(format!("group '{}' is named more than once", group.group_id))),
         });
         results.collect()
+    }
+
+    /// A Raft index before the creation of the link's topics. `None` if the link may not store subscriptions.
+    fn index_before_topics(&self) -> Option<u64> {
+        let state = self.state;
+        let topics = state.links.topics_of(self.id).filter_map(|linked| state.topic(&linked.name));
+        let indexes = topics.filter_map(|topic| topic.created_index.checked_sub(1));
+        (starts::has_level(state) && !is_finished(state, self.id)).then(|| indexes.fold(self.context.index, u64::min))
     }
 
     /// For the removal of the link. The retention of the groups that it held starts now.
@@ -35,32 +48,52 @@ impl<'a> Change<'a> {
         for id in state.links.groups_of(link) {
             if state.links.holds_group(id) {
                 self.records.extend(restarted_retention(state, self.context, id));
+                if state.offsets_of(id).is_none() && state.subscriptions.get(id).is_some() {
+                    let restarted =
+                        |group: &GroupRecord| GroupRecord { changed_at_ms: self.context.time.0, ..group.clone() };
+                    self.records.extend(state.group(id).map(restarted).map(record_of_group));
+                }
             }
             self.records.push(group_record(link, id, Mark::Removed));
         }
     }
 
-    fn follow_group(&mut self, group: &SourceGroup) -> Checked {
+    /// `first_index` is from [`Change::index_before_topics`].
+    fn follow_group(&mut self, group: &SourceGroup, first_index: Option<u64>) -> Checked {
         let (state, id) = (self.state, &group.group_id);
         let is_marked = state.links.links_of_group(id).any(|link| link == self.id);
-        if is_in_use(state, id) {
+        let reported = group.subscription.as_ref().filter(|_| first_index.is_some() && !group.is_share_group);
+        // `link reverse` holds only the groups that have positions at the source. Others may get their first ones later.
+        let is_taken_over = reported.is_some() && self.link.is_standby && has_no_progress(state, id);
+        if is_in_use(state, id) && !is_taken_over {
             // The mark outlasts the group's expiry.
-            self.records.extend((!is_marked).then(|| group_record(self.id, id, Mark::Local)));
+            let needs_mark = !is_marked && (group.subscription.is_none() || !group.offsets.is_empty());
+            self.records.extend(needs_mark.then(|| group_record(self.id, id, Mark::Local)));
             return Err(match self.first_lower_offset(group) {
                 Some(difference) => error(ErrorCode::OffsetOutOfRange, difference),
                 None => error(ErrorCode::NonEmptyGroup, format!("group '{id}' is in use here")),
             });
         }
         let offsets = group.offsets.iter().filter_map(|offset| Some((self.copied_topic_of(offset)?, offset)));
-        let records =
+        let mut records =
             if group.is_share_group { self.start_offsets(id, offsets)? } else { self.committed_offsets(id, offsets)? };
-        if !is_marked && !records.is_empty() {
-            self.records.push(group_record(self.id, id, Mark::Held));
+        let subscribes = reported.is_some_and(|one| !one.names.is_empty() || !one.patterns.is_empty());
+        if subscribes && records.is_empty() && state.group(id).is_none() {
+            records.push(offsets::new_group(self.context, id));
         }
-        if group.has_subscribed && !group.is_share_group && (is_marked || !records.is_empty()) {
-            let topics = group.offsets.iter().filter_map(|offset| self.copied_topic_of(offset)).collect_tree();
-            self.records.extend(starts::subscriptions::with_linked_topics(state, id, topics));
+        if !is_marked && !subscribes && records.is_empty() {
+            return Ok(());
         }
+
+        self.records.extend((!is_marked).then(|| group_record(self.id, id, Mark::Held)));
+        let mut source = Source { positioned: BTreeSet::new(), reported, index: first_index.unwrap_or(0) };
+        if group.has_subscribed && !group.is_share_group {
+            source.positioned.extend(group.offsets.iter().filter_map(|offset| self.copied_topic_of(offset)));
+        }
+        // Another link may bring the group's other topics from another source.
+        let is_shared = state.links.links_of_group(id).any(|link| link != self.id);
+        let store = if is_shared { linked::extended } else { linked::followed };
+        self.records.extend(store(state, id, source));
         self.records.extend(records);
         Ok(())
     }
@@ -168,6 +201,15 @@ pub(super) fn is_in_use(state: &State, id: &str) -> bool {
     let is_known =
         state.group(id).is_some() || state.has_share_group(id) || state.links.links_of_group(id).next().is_some();
     is_known && !state.links.holds_group(id)
+}
+
+/// Whether a group has stopped here before its first commit, and no link has found it in use.
+fn has_no_progress(state: &State, id: &str) -> bool {
+    state.group(id).is_some()
+        && member_count(state, id) == 0
+        && !starts::has_committed(state, id)
+        && !state.transactions().staged().has_group(id)
+        && state.links.links_of_group(id).next().is_none()
 }
 
 /// The topics and partitions in which a group of any type has an offset.

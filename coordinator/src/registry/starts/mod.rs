@@ -3,6 +3,7 @@
 //! Without a position, `auto.offset.reset=latest` skips what is written while no member reads a partition. A start is stored among
 //! the offsets, so everything that copies or measures those has it too. The group's first commit in the partition replaces it.
 
+pub(crate) mod linked;
 pub(super) mod new_partitions;
 pub(super) mod subscriptions;
 

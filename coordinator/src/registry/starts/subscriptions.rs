@@ -87,20 +87,20 @@ pub(in crate::registry) fn group_removals(state: &State, id: &str) -> Vec<Record
     Vec::from_iter(state.subscriptions.get(id).map(|_| record(id, None)))
 }
 
-/// For a group that has had members at a link's source, and has positions in `topics` there.
-pub(in crate::registry) fn with_linked_topics<'a>(
-    state: &'a State,
+/// Stores these names and patterns for a group without members. `index` dates the patterns that it does not have yet.
+pub(super) fn replaced<'a>(
+    state: &State,
     id: &str,
-    mut topics: BTreeSet<&'a str>,
+    topics: BTreeSet<&'a str>,
+    patterns: impl Iterator<Item = &'a str>,
+    index: u64,
 ) -> Option<Record> {
-    if !has_level(state) || topics.iter().all(|name| subscribes(state, id, name)) {
-        return None;
-    }
     let stored = state.subscriptions.get(id);
-    topics.extend(stored.into_iter().flat_map(|stored| &stored.topics).map(String::as_str));
-    let topics = Wanted { topics, ..Wanted::default() }.to_subscription(None, 0).topics;
-    let after = GroupSubscription { topics, ..stored.cloned().unwrap_or_default() };
-    (stored != Some(&after)).then(|| record(id, Some(after)))
+    let wanted = Wanted { topics, patterns: patterns.map(|pattern| (pattern, BTreeSet::new())).collect_tree() };
+    let GroupSubscription { topics, patterns, .. } = wanted.to_subscription(stored, index);
+    let before = stored.cloned().unwrap_or_default();
+    let after = GroupSubscription { topics, patterns, ..before };
+    (after != before).then(|| record(id, Some(after)))
 }
 
 /// Marks a group that has members.
@@ -205,11 +205,16 @@ fn in_gained_topics(
 ) -> Vec<Record> {
     let mut records = Vec::new();
     for name in wanted.topics.iter().filter(|name| !subscribes(state, id, name)) {
-        let Some(topic) = state.topic(name).filter(|topic| !is_being_copied(state, name, topic.id)) else { continue };
+        let Some(topic) = state.topic(name) else { continue };
+        // The age of a link's copy shows nothing. A group that the link holds has the source's patterns and matches.
+        let is_copy = is_being_copied(state, name, topic.id);
+        if is_copy && !state.links.holds_group(id) {
+            continue;
+        }
         let is_older = |pattern: &str| subscription.patterns.get(pattern).is_some_and(|at| *at < topic.created_index);
         let wait = subscription.wait.filter(|wait| lasts_until(wait, topic.created_at_ms));
         let since_index = wait.map_or(u64::MAX, |wait| wait.since_index).min(subscription.joined_index);
-        let is_new = is_discovered(topic, since_index, context.time)
+        let is_new = (!is_copy && is_discovered(topic, since_index, context.time))
             || wanted.patterns.iter().any(|(pattern, matches)| matches.contains(name) && is_older(pattern));
         if is_new && !mutant!("start-in-matched-topic") {
             let indexes = state.partitions_of(topic.id).map(|(index, _)| index);

@@ -216,6 +216,7 @@ fn a_subscriber_of_the_source_starts_in_added_partitions_before_and_after_a_prom
         is_share_group: false,
         offsets: offsets.clone(),
         has_subscribed,
+        subscription: None,
     };
     let groups = [("subscribes", true), ("assigns", false)].map(group).into();
     cluster.link(Change::FollowOffsets(SourceOffsets { groups })).unwrap();
@@ -227,6 +228,76 @@ fn a_subscriber_of_the_source_starts_in_added_partitions_before_and_after_a_prom
     cluster.force_promotion();
     assert_eq!(cluster.report(2, Report::ClearedEndOffset(9)), 0);
     assert_eq!(cluster.grow(4), ["subscribes:3"]);
+}
+
+impl Cluster {
+    fn copy_subscription(&mut self, id: &str, names: &[&str], patterns: &[&str]) -> i32 {
+        let [names, patterns] = [names, patterns].map(|texts| texts.iter().map(|text| (*text).to_owned()).collect());
+        let subscription = Some(SubscribedTopics { names, patterns });
+        let groups =
+            vec![SourceGroup { group_id: id.into(), has_subscribed: true, subscription, ..Default::default() }];
+        self.link(Change::FollowOffsets(SourceOffsets { groups })).unwrap()[0]
+    }
+
+    fn topics_with_starts(&self, id: &str) -> Vec<String> {
+        self.state().offsets_of(id).into_iter().flat_map(|topics| topics.keys().cloned()).collect()
+    }
+}
+
+#[test]
+fn a_copied_pattern_gives_starts_in_the_topics_that_no_member_saw_at_the_source() {
+    for is_promoted in [false, true] {
+        let mut cluster = Cluster::new(1);
+        cluster.create_one(topic("local", 1, 1));
+        cluster.link(Change::Create(link("old"))).unwrap();
+        cluster.follow(vec![source("seen", 1, &[]), source("t", 2, &[])]);
+        assert_eq!(cluster.copy_subscription("g", &["seen"], &[".*"]), 0);
+        if is_promoted {
+            cluster.force_promotion();
+        }
+        cluster.create_one(topic("later", 1, 1));
+
+        cluster.match_pattern(1, Some(&["later", "local", "seen", "t"]));
+
+        assert_eq!(cluster.topics_with_starts("g"), ["later", "t"], "promoted: {is_promoted}");
+    }
+}
+
+#[test]
+fn a_group_starts_in_a_missing_topic_that_it_last_named_at_the_source() {
+    let mut cluster = Cluster::new(1);
+    cluster.link(Change::Create(LinkRecord { is_standby: true, ..link("old") })).unwrap();
+    cluster.follow(vec![source("t", 2, &[])]);
+    for (id, topic) in [("runs-here", "other"), ("stopped-here", "other"), ("stopped-here", "")] {
+        cluster.subscribe(id, &Vec::from_iter(Some(topic).filter(|name| !name.is_empty())));
+    }
+    let ids = ["names", "named", "stopped-here", "runs-here"];
+    assert_eq!(ids.map(|id| cluster.copy_subscription(id, &["missing"], &[])), [0, 0, 0, IN_USE]);
+    assert_eq!(["stopped-here", "runs-here"].map(|id| cluster.copy_offset(id, false, 5)), [0, BEHIND]);
+    cluster.copy_subscription("named", &["other"], &[]);
+    cluster.force_promotion();
+    cluster.copy_subscription("too-late", &["missing"], &[]);
+
+    cluster.create_one(topic("missing", 1, 1));
+
+    assert_eq!(ids.map(|id| cluster.state().offset(id, "missing", 0).is_some()), [true, false, true, false]);
+    assert!(cluster.state().group("too-late").is_none());
+}
+
+#[test]
+fn a_group_that_has_only_a_subscription_does_not_expire_with_its_link() {
+    let mut cluster = Cluster::linked();
+    cluster.copy_subscription("g", &[], &[".*"]);
+    cluster.time_ms += 10_000;
+    cluster.force_promotion();
+    cluster.link(Change::Remove(LinkRemoval {})).unwrap();
+
+    let stays = [10_000, 0].map(|retention_ms| {
+        cluster.apply(Kind::ExpireOffsets(ExpireOffsets { group_ids: vec!["g".into()], retention_ms }));
+        cluster.state().group("g").is_some()
+    });
+
+    assert_eq!(stays, [true, false]);
 }
 
 #[test]

@@ -18,7 +18,7 @@ impl Cluster {
     }
 
     /// Replaces the one subscription of the consumer group `g`.
-    fn match_pattern(&mut self, version: u64, matches: Option<&[&str]>) {
+    pub(super) fn match_pattern(&mut self, version: u64, matches: Option<&[&str]>) {
         let subscription = matches.map(|names| ConsumerSubscription {
             pattern: ".*".into(),
             matches: names.iter().map(|name| (*name).to_owned()).collect(),

@@ -30,7 +30,22 @@ pub struct GroupOffset {
     pub failures: Vec<u8>,
 }
 
-type Offsets = BTreeMap<String, Result<Vec<GroupOffset>>>;
+/// A group as of one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupPositions {
+    pub offsets: Vec<GroupOffset>,
+    /// `None` unless the source reports it. Kafka does not.
+    pub subscription: Option<Subscription>,
+}
+
+/// What a group's members subscribe to, or its last ones did. The topics need not exist.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Subscription {
+    pub names: Vec<String>,
+    pub patterns: Vec<String>,
+}
+
+type Offsets = BTreeMap<String, Result<GroupPositions>>;
 
 /// The groups that these brokers list, and the error of one that lists none.
 pub async fn list_groups(client: &Client, brokers: &[NodeId]) -> (Vec<GroupListing>, Option<ClientError>) {
@@ -129,7 +144,12 @@ async fn offsets_at(client: &Client, coordinator: NodeId, is_share: bool, ids: &
 
 /// Below version 8, `ids` has one group.
 async fn committed(connection: &Connection, ids: &[&str]) -> Result<Offsets> {
-    let group = |id: &&str| OffsetFetchRequestGroup { group_id: (*id).to_owned(), topics: None, ..Default::default() };
+    let group = |id: &&str| OffsetFetchRequestGroup {
+        group_id: (*id).to_owned(),
+        topics: None,
+        wants_subscription: true,
+        ..Default::default()
+    };
     let version = connection.version_of::<OffsetFetchRequest>(VERSION_WITH_NAMES)?;
     let first = ids.first().copied().unwrap_or_default().to_owned();
     let request = OffsetFetchRequest {
@@ -146,7 +166,8 @@ async fn committed(connection: &Connection, ids: &[&str]) -> Result<Offsets> {
                 offset(&topic.name, one.partition_index, one.error_code, one.committed_offset, one.metadata.as_deref())
             })
         });
-        return Ok(Offsets::from([(first, checked(response.error_code).map(|()| offsets.collect()))]));
+        let positions = GroupPositions { offsets: offsets.collect(), subscription: None };
+        return Ok(Offsets::from([(first, checked(response.error_code).map(|()| positions))]));
     }
     let groups = response.groups.into_iter().map(|group| {
         let offsets = group.topics.iter().flat_map(|topic| {
@@ -154,8 +175,12 @@ async fn committed(connection: &Connection, ids: &[&str]) -> Result<Offsets> {
                 offset(&topic.name, one.partition_index, one.error_code, one.committed_offset, one.metadata.as_deref())
             })
         });
-        let offsets = checked(group.error_code).map(|()| offsets.collect());
-        (group.group_id, offsets)
+        let subscription = Subscription { names: group.subscribed_names, patterns: group.subscribed_patterns };
+        let positions = GroupPositions {
+            offsets: offsets.collect(),
+            subscription: group.reports_subscription.then_some(subscription),
+        };
+        (group.group_id, checked(group.error_code).map(|()| positions))
     });
     Ok(groups.collect())
 }
@@ -176,7 +201,7 @@ async fn start_offsets(connection: &Connection, ids: &[&str]) -> Result<Offsets>
             })
         });
         let checked = ClientError::check(group.error_code, || "DescribeShareGroupOffsets".to_owned(), None);
-        let offsets = checked.map(|()| offsets.collect());
+        let offsets = checked.map(|()| GroupPositions { offsets: offsets.collect(), subscription: None });
         (group.group_id, offsets)
     });
     Ok(groups.collect())

@@ -27,6 +27,8 @@ structure! {
         [9..] member_epoch: i32 = -1;
         /// Null for every committed offset.
         [8.., null 8..] topics: Option<Vec<OffsetFetchRequestTopics>> = Some(Vec::new());
+        /// Thalweg's own, for links.
+        [8.., tag 10000] wants_subscription: bool;
     }
 
     OffsetFetchRequestTopics {
@@ -63,6 +65,10 @@ structure! {
         [8..] group_id: String;
         [8..] topics: Vec<OffsetFetchResponseTopics>;
         [8..] error_code: i16;
+        /// Thalweg's own, with `wants_subscription`: the next two fields have what the group subscribes to.
+        [8.., tag 10000] reports_subscription: bool;
+        [8.., tag 10001] subscribed_names: Vec<String>;
+        [8.., tag 10002] subscribed_patterns: Vec<String>;
     }
 
     OffsetFetchResponseTopics {

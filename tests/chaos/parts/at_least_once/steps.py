@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 
 from .applications import Application, Protocol
-from .trial import PATTERN, Trial
+from .trial import PATTERN, Trial, unmatched_flags
 
 Step = Callable[[Trial], None]
 
@@ -79,7 +79,8 @@ def trim(trial: Trial) -> None:
 def pause(trial: Trial) -> None:
     for application in trial.some(trial.applications):
         trial.update_exemptions()
-        trial.site.do(f"group pause {application.group}", *(["--unread-from=latest"] if trial.ledgers[application].exempt else []))
+        flags = ["--unread-from=latest"] if trial.ledgers[application].exempt else unmatched_flags(application)
+        trial.site.do(f"group pause {application.group}", *flags)
         application.is_paused = True
 
 
@@ -101,6 +102,10 @@ def restore(trial: Trial) -> None:
     trial.is_before_restore = True
     for step in [*trial.some([create_for_pattern, trim]), grow, *trial.some([restart])]:
         step(trial)
+    # A classic member that loses the Metadata request before its first join waits five minutes (docs/reference/groups.md).
+    for application in trial.applications:
+        if application.protocol is Protocol.CLASSIC and application.is_running():
+            trial.until_subscribed(application)
     trial.site.lose_store_and_restore()
     trial.is_before_restore = False
     # A later failover would leave the restored cluster untried.
@@ -108,13 +113,12 @@ def restore(trial: Trial) -> None:
 
 
 def fail_over(trial: Trial) -> None:
-    """A link copies no pattern, so the pattern's member runs last at the old site, and first at the new one."""
-    pattern = next(one for one in trial.applications if one.subscription == PATTERN)
-    pattern.start(trial.site.brokers)
+    """While all groups are stopped, the pattern may get a topic at the old site, and gets one at the new site."""
     trial.stop(trial.applications)
+    for step in trial.some([create_for_pattern]):
+        step(trial)
     trial.sites.swap()
-    pattern.start(trial.site.brokers)
-    trial.until_subscribed(pattern)
+    create_for_pattern(trial)
 
 
 def write_everywhere_and_catch_up(trial: Trial) -> None:

@@ -107,9 +107,7 @@ class Trial:
 
     def resume(self, application: Application) -> None:
         if application.is_paused:
-            # An undone seek can leave a stopped group without offsets in a topic that its pattern has not matched yet.
-            unread = ["--unread-from=earliest"] if application.subscription == PATTERN else []
-            self.site.do(f"group resume {application.group}", *unread)
+            self.site.do(f"group resume {application.group}", *unmatched_flags(application))
             application.is_paused = False
 
     def catch_up(self) -> None:
@@ -159,6 +157,11 @@ class Trial:
             self.stop_now(self.applications)
         finally:
             self.sites.close()
+
+
+def unmatched_flags(application: Application) -> list[str]:
+    """An undone seek can leave a stopped group without offsets in a topic that its pattern has not matched yet. A pause then asks."""
+    return ["--unread-from=earliest"] if application.subscription == PATTERN else []
 
 
 def summary(records: Iterable[Record]) -> str:

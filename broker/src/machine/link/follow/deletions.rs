@@ -1,4 +1,4 @@
-//! Finds the offsets that the link has written and that the source has since deleted.
+//! Finds the offsets and groups that the link has written and that the source has since deleted.
 //!
 //! Only a response about the group counts, never its absence from a list. The offsets of a topic that was deleted or hidden at the
 //! source are absent too, so the source must list the topic between two such responses.
@@ -42,12 +42,18 @@ impl Deletions {
         for offset in &group.offsets {
             held.offsets.remove(&(offset.topic_id.clone(), offset.partition));
         }
+        if held.offsets.is_empty() {
+            self.groups.remove(&group.group_id);
+        }
     }
 
     /// The groups to ask for even if the source does not list them, and whether each is a share group.
     pub(crate) fn held_groups(&self, local: &Local, catalog: &Catalog) -> BTreeMap<String, bool> {
         let topics = intact_topics(local, catalog);
-        let held = self.groups.iter().filter(|(_, held)| held.offsets.keys().any(|(id, _)| topics.contains_key(id)));
+        let held = self
+            .groups
+            .iter()
+            .filter(|(_, held)| held.offsets.is_empty() || held.offsets.keys().any(|(id, _)| topics.contains_key(id)));
         held.map(|(id, held)| (id.clone(), held.is_share)).collect_tree()
     }
 
@@ -61,7 +67,11 @@ impl Deletions {
     ) -> Vec<v1::SourceGroup> {
         let topics = intact_topics(local, catalog);
         let read: BTreeMap<_, _> = groups.iter().map(|group| (&group.id, group)).collect_tree();
-        self.groups.retain(|_, held| !held.offsets.is_empty());
+        // Without offsets, a group is here for its subscription alone.
+        let lacks_subscriptions = |group: &&SourceGroup| group.offsets.is_ok() && group.subscription.is_none();
+        self.groups.retain(|id, held| {
+            !held.offsets.is_empty() || !(held.is_share || read.get(id).is_some_and(lacks_subscriptions))
+        });
         self.findings = Findings::default();
         let mut deleted = Vec::new();
         for (id, held) in &mut self.groups {
@@ -86,7 +96,10 @@ impl Deletions {
                     self.findings.doubt(name, warning("group", id, "the source has just deleted its offsets"));
                 }
             }
-            if !offsets.is_empty() {
+            let is_gone = |group: &&SourceGroup| {
+                group.offsets.as_ref().is_ok_and(Vec::is_empty) && group.subscription == Some(Default::default())
+            };
+            if !offsets.is_empty() || (held.offsets.is_empty() && read.get(id).is_some_and(is_gone)) {
                 offsets.truncate(OFFSETS_MAX);
                 deleted.push(v1::SourceGroup {
                     group_id: id.clone(),

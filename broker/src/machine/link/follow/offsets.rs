@@ -11,6 +11,7 @@ use thalweg_model::collect::CollectTree;
 use thalweg_proto::{OffsetSet, v1};
 
 use super::findings::Findings;
+use super::subscriptions::Subscription;
 use super::{Ends, Local, RETRY_PAUSE, batches, warning};
 
 /// A group as one poll saw it.
@@ -25,6 +26,8 @@ pub(crate) struct SourceGroup {
     /// It has had members. Readers that assign themselves partitions never join.
     pub has_subscribed: bool,
     pub offsets: Result<Vec<SourceOffset>, Unread>,
+    /// As of the same moment as the offsets. `None` unless the source has reported it.
+    pub subscription: Option<v1::SubscribedTopics>,
 }
 
 #[derive(Clone, Debug)]
@@ -85,6 +88,8 @@ pub(crate) enum Outcome {
 pub(crate) enum Scope {
     Copied,
     Promoted,
+    /// The link would copy a topic of this name, and has none.
+    Selected,
     Outside,
 }
 
@@ -112,6 +117,7 @@ struct Group {
     topics: BTreeMap<String, BTreeMap<i32, Entry>>,
     outside_topics: BTreeSet<String>,
     has_promoted_topics: bool,
+    subscription: Subscription,
 }
 
 #[derive(Debug)]
@@ -169,6 +175,9 @@ impl Offsets {
             (group.group_type, group.has_subscribed) = (source.group_type, source.has_subscribed);
             (group.is_listed, group.listed_at) = (true, Some(now));
             group.unread = source.offsets.map(|offsets| group.take_offsets(now, offsets, &scope_of)).err();
+            let Group { subscription, topics, .. } = group;
+            let are_written = |name: &str| Some(topics.get(name)?.values().all(|entry| entry.written.is_some()));
+            subscription.observe(source.subscription, !topics.is_empty(), are_written, &scope_of);
         }
         // A group is also missing from the lists while its coordinator changes.
         let is_recent = |group: &Group| group.listed_at.is_some_and(|listed_at| now.since(listed_at) < SETTLING);
@@ -179,8 +188,15 @@ impl Offsets {
     /// Makes the next [`Offsets::changes`] include every offset. An earlier supervisor may have written late.
     pub(crate) fn forget_written(&mut self) {
         for group in self.groups.values_mut() {
-            group.refusal = None;
+            (group.refusal, group.subscription.written) = (None, None);
             group.topics.values_mut().flat_map(BTreeMap::values_mut).for_each(|entry| entry.written = None);
+        }
+    }
+
+    /// The coordinators delete a group with its last offset, and its subscription with it.
+    pub(crate) fn deleted(&mut self, id: &str) {
+        if let Some(group) = self.groups.get_mut(id) {
+            group.subscription.written = None;
         }
     }
 
@@ -194,7 +210,7 @@ impl Offsets {
         differing.collect_tree()
     }
 
-    /// The offsets to write, none above the local high watermark. A large group comes in several parts.
+    /// The subscriptions and offsets to write, none above the local high watermark. A large group comes in several parts.
     pub(crate) fn changes(&self, now: MonoTime, local: &Local, high_watermarks: &Ends) -> Vec<v1::SourceGroup> {
         let mut changes = Vec::new();
         for (id, group) in &self.groups {
@@ -210,14 +226,21 @@ impl Offsets {
                     (entry.written.as_ref() != Some(&wanted)).then_some(wanted)
                 }));
             }
-            let has_subscribed = group.has_subscribed && local.image.level() >= thalweg_proto::LEVEL_OF_STARTS;
+            let has_subscribed = group.has_subscribed
+                && !group.subscription.has_patterns
+                && local.image.level() >= thalweg_proto::LEVEL_OF_STARTS;
+            let (mut subscription, mut parts) = (group.subscription.change(), batches(offsets, Message::encoded_len));
+            if parts.is_empty() && subscription.is_some() {
+                parts.push(Vec::new());
+            }
             let part = |offsets| v1::SourceGroup {
                 group_id: id.clone(),
                 is_share_group: group.is_share,
                 offsets,
                 has_subscribed,
+                subscription: subscription.take(),
             };
-            changes.extend(batches(offsets, Message::encoded_len).into_iter().map(part));
+            changes.extend(parts.into_iter().map(part));
         }
         changes
     }
@@ -230,6 +253,7 @@ impl Offsets {
         match outcome {
             Outcome::Refused(refusal) | Outcome::LocalAndBehind(refusal) => group.refusal = Some((refusal, now)),
             Outcome::Written | Outcome::Local => {
+                group.subscription.written = change.subscription.or(group.subscription.written.take());
                 let topics = group.topics.iter_mut();
                 let mut by_id: BTreeMap<&[u8], _> = topics
                     .filter_map(|(name, entries)| Some((&local.topics.get(name)?.record.topic_id[..], entries)))
@@ -443,7 +467,7 @@ impl Group {
                     }
                     self.topics.entry(topic).or_default().insert(partition, entry);
                 }
-                Scope::Outside => {
+                Scope::Selected | Scope::Outside => {
                     self.outside_topics.insert(topic);
                 }
                 Scope::Promoted => self.has_promoted_topics = true,

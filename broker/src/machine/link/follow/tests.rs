@@ -162,6 +162,7 @@ fn group(offset: Option<i64>, has_members: bool) -> SourceGroup {
         has_members,
         has_subscribed: true,
         offsets: Ok(vec![offset]),
+        subscription: None,
     }
 }
 
@@ -413,6 +414,56 @@ fn an_offset_is_deleted_only_if_the_source_twice_has_the_topic_and_not_the_offse
         deletions.written(&v1::SourceGroup { group_id: "g".into(), offsets, ..Default::default() });
         assert!(deletions.observe(at(0), &local, &catalog(&["a"]), &groups).is_empty());
         assert_eq!(deletions.observe(at(60), &local, &catalog(&[later_topic]), &groups).len(), count, "{groups:?}");
+    }
+}
+
+/// It has no offsets.
+fn subscriber(names: &[&str], patterns: &[&str]) -> SourceGroup {
+    let [names, patterns] = [names, patterns].map(|texts| texts.iter().map(|text| (*text).to_owned()).collect());
+    let subscription = Some(super::subscriptions::storable(names, patterns));
+    SourceGroup { offsets: Ok(Vec::new()), subscription, ..group(None, false) }
+}
+
+#[test]
+fn a_subscription_is_written_when_it_changes_if_it_may_concern_the_links_topics() {
+    let (local, mut offsets) = (local(&[("a", Copying)]), Offsets::default());
+    let mut follow = |group: SourceGroup| {
+        let scope_of = |name: &str| match name {
+            "a" => Scope::Copied,
+            "missing" => Scope::Selected,
+            _ => Scope::Outside,
+        };
+        offsets.observe(at(0), vec![group], None, scope_of);
+        let change = offsets.changes(at(0), &local, &ends(&[("a", 5)])).pop()?;
+        let written = change.subscription.clone().map(|one| [one.names, one.patterns].concat().join(" "));
+        offsets.answered(at(0), &local, change, Outcome::Written);
+        written
+    };
+    let positioned = SourceGroup { offsets: group(Some(3), false).offsets, ..subscriber(&["a"], &["a.*"]) };
+
+    assert_eq!(follow(subscriber(&["other"], &[])), None);
+    assert_eq!(follow(subscriber(&["missing", "no name", "other"], &[])).as_deref(), Some("missing other"));
+    assert_eq!(follow(subscriber(&["missing", "other"], &[])), None);
+    assert_eq!(follow(subscriber(&["other"], &[])).as_deref(), Some("other"));
+    assert_eq!(follow(positioned.clone()).as_deref(), Some("a.*"));
+    assert_eq!(follow(positioned).as_deref(), Some("a a.*"), "the name follows its offsets");
+    assert_eq!(follow(group(Some(4), false)), None, "a source that reports none");
+}
+
+#[test]
+fn a_group_without_offsets_is_deleted_only_if_the_source_reports_that_it_has_no_subscription() {
+    let denied = SourceGroup { offsets: Err(Unread::Denied(String::new())), ..group(None, false) };
+    for (groups, count) in [
+        (vec![subscriber(&[], &[])], 1),
+        (vec![subscriber(&[], &["a.*"])], 0),
+        (vec![SourceGroup { subscription: None, ..subscriber(&[], &[]) }], 0),
+        (vec![denied], 0),
+        (Vec::new(), 0),
+    ] {
+        let (local, catalog, mut deletions) = (local(&[("a", Copying)]), catalog(&["a"]), Deletions::default());
+        deletions.written(&v1::SourceGroup { group_id: "g".into(), ..Default::default() });
+        assert!(deletions.held_groups(&local, &catalog).contains_key("g"));
+        assert_eq!(deletions.observe(at(0), &local, &catalog, &groups).len(), count, "{groups:?}");
     }
 }
 

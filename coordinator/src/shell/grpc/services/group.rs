@@ -138,7 +138,12 @@ fn row_count(state: &State, groups: &[FetchGroupOffsets]) -> usize {
     let counts = groups.iter().flat_map(|wanted| {
         let stored = state.offsets_of(&wanted.group_id).filter(|_| wanted.all).into_iter().flatten();
         let named = wanted.topics.iter().map(|topic| topic.partitions.len());
-        stored.map(|(_, partitions)| partitions.len()).chain(named).chain([0])
+        let subscribed = wanted.wants_subscription.then(|| starts::linked::names(state, &wanted.group_id));
+        stored
+            .map(|(_, partitions)| partitions.len())
+            .chain(named)
+            .chain(subscribed.into_iter().flatten().map(|_| 0))
+            .chain([0])
     });
     counts.take(QUICK_ROWS_MAX + 1).map(|count| count + 1).sum()
 }
@@ -175,9 +180,11 @@ fn fetch(state: &State, wanted: &FetchGroupOffsets, require_stable: bool, budget
             named.map(row).collect()
         }
     });
-    match offsets {
-        Ok(offsets) => FetchedGroup { group_id: id.clone(), error: Some(ok()), offsets },
-        Err(refused) => FetchedGroup { group_id: id.clone(), error: Some(refused), offsets: Vec::new() },
+    let subscription = wanted.wants_subscription.then(|| starts::linked::report(state, id)).flatten();
+    let fits = subscription.as_ref().is_none_or(|one| budget.take(one));
+    match offsets.and_then(|offsets| if fits { Ok(offsets) } else { Err(Budget::refusal()) }) {
+        Ok(offsets) => FetchedGroup { group_id: id.clone(), error: Some(ok()), offsets, subscription },
+        Err(refused) => FetchedGroup { group_id: id.clone(), error: Some(refused), ..FetchedGroup::default() },
     }
 }
 

@@ -242,7 +242,7 @@ pub(super) async fn offsets(client: &Client) -> Result<GroupOffsets, Failure> {
     for (group, offsets) in group_offsets(client, &client.admin().groups().await?).await {
         let offsets = match offsets {
             Err(error) if error.code().is_some() && !error.is_retriable() => continue,
-            other => other?,
+            other => other?.offsets,
         };
         for one in offsets {
             all.entry(one.topic).or_default().entry(one.partition).or_default().insert(group.clone(), one.offset);
