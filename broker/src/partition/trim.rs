@@ -14,6 +14,14 @@ use super::manager::ReplicaManager;
 use super::partitions::Partition;
 use super::writer::PartitionWriter;
 
+/// A partition's start on this broker.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LocalStart {
+    pub offset: Offset,
+    /// Otherwise it is durable with the directory's next checkpoint of log starts.
+    pub is_durable: bool,
+}
+
 /// Returns the new start. The offset -1 means the high watermark. A tiered partition commits its start through the coordinators
 /// first (REPLICATION S3).
 ///
@@ -24,7 +32,7 @@ pub(crate) async fn raise_log_start(
     partition: &Arc<Partition>,
     offset: Offset,
     deadline: Instant,
-) -> Result<Offset, ErrorCode> {
+) -> Result<LocalStart, ErrorCode> {
     let (mut wanted, mut is_committed) = (offset, false);
     loop {
         let moved = manager.workers().ask(partition, move |writer| move_local_start(writer, wanted, is_committed));
@@ -43,7 +51,7 @@ pub(crate) async fn raise_log_start(
 }
 
 enum Moved {
-    To(Offset),
+    To(LocalStart),
     /// Nothing has changed, because the head must be trimmed first.
     NeedsTrim(LeaderEpoch, Offset),
 }
@@ -61,9 +69,9 @@ fn move_local_start(writer: &mut PartitionWriter, wanted: Offset, is_committed: 
     if is_tiered && !is_committed && until > partition.log_start_offset() {
         return Ok(Moved::NeedsTrim(epoch, until));
     }
-    let start = writer.log_mut().advance_log_start(until).map_err(|error| error_map::log(&error))?;
+    let offset = writer.log_mut().advance_log_start(until).map_err(|error| error_map::log(&error))?;
     writer.log_started();
-    Ok(Moved::To(start))
+    Ok(Moved::To(LocalStart { offset, is_durable: writer.log_mut().is_log_start_durable() }))
 }
 
 /// For a request whose timeout leaves no time for a commit.

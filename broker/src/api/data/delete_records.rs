@@ -24,7 +24,7 @@ use crate::api::request::RequestContext;
 use crate::api::services::Services;
 use crate::partition::holds::Cause;
 use crate::partition::partitions::Partition;
-use crate::partition::trim::{TO_HIGH_WATERMARK, raise_log_start};
+use crate::partition::trim::{LocalStart, TO_HIGH_WATERMARK, raise_log_start};
 use crate::partition::writer::PartitionWriter;
 
 pub(crate) async fn handle(
@@ -53,7 +53,7 @@ pub(crate) async fn handle(
         let moved = join_all(moves).await;
         // A checkpoint holds every log of its directory, so it is written once for all of them.
         let mut checkpoints = BTreeMap::new();
-        for (partition, _) in moved.iter().flatten() {
+        for (partition, _) in moved.iter().flatten().filter(|(_, start)| !start.is_durable) {
             if let Entry::Vacant(entry) = checkpoints.entry(partition.dir.clone()) {
                 entry.insert(services.checkpoint_log_starts(&partition.dir).await);
             }
@@ -61,12 +61,14 @@ pub(crate) async fn handle(
         let checkpoints = &checkpoints;
         let outcomes = join_all(moved.into_iter().map(|moved| async move {
             let (partition, start) = moved?;
-            checkpoints[&partition.dir]?;
+            if !start.is_durable {
+                checkpoints[&partition.dir]?;
+            }
             if partition.tier.load().is_some_and(|tier| tier.history().is_some()) {
                 return Ok(partition.log_start_offset());
             }
-            wait_for_followers(services, &partition, start, deadline).await?;
-            Ok(start)
+            wait_for_followers(services, &partition, start.offset, deadline).await?;
+            Ok(start.offset)
         }))
         .await;
         results.extend(chunk.iter().zip(outcomes).map(|((_, partition), outcome)| result_of(partition, outcome)));
@@ -94,14 +96,14 @@ fn result_of(partition: &DeleteRecordsPartition, outcome: Result<Offset, ErrorCo
     }
 }
 
-/// Returns the partition and its new local start, which is not durable yet.
+/// Returns the partition and its new local start.
 async fn move_start(
     services: &Services,
     topic: &str,
     asked: &DeleteRecordsPartition,
     began: MonoTime,
     deadline: Instant,
-) -> Result<(Arc<Partition>, Offset), ErrorCode> {
+) -> Result<(Arc<Partition>, LocalStart), ErrorCode> {
     let partition = services.led_partition(topic, asked.partition_index, LeaderEpoch::NONE)?;
     let policy = partition.config().cleanup_policy;
     if (policy.compact && !policy.delete) || services.next_image().is_protected(topic) {

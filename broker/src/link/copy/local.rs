@@ -86,7 +86,10 @@ impl LocalLogs {
 
     pub(super) async fn trim(&self, ticket: Ticket, to: Offset) -> Option<Offset> {
         let partition = self.partition(ticket.key)?;
-        raise_log_start(&self.manager, &partition, to, Instant::now() + TRIM_TIMEOUT).await.ok()
+        raise_log_start(&self.manager, &partition, to, Instant::now() + TRIM_TIMEOUT)
+            .await
+            .ok()
+            .map(|start| start.offset)
     }
 
     /// Reads on a blocking thread.

@@ -7,7 +7,7 @@
 pub(crate) mod offsets;
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use thalweg_world::disk::{Disk, OpenMode};
 
@@ -81,15 +81,20 @@ pub(crate) fn number<T: std::str::FromStr>(word: &str) -> Option<T> {
 /// The file system's error. The old file is then intact.
 pub fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    disk.rename(&write_temporary(disk, path, bytes)?, path)?;
+    disk.sync_dir(dir)
+}
+
+/// Writes and syncs the file that is to be renamed to `path`, and returns its path.
+pub(crate) fn write_temporary(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<PathBuf> {
     let mut name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
     name.push(TEMPORARY_SUFFIX);
-    let temporary = dir.join(name);
+    let temporary = path.with_file_name(name);
     let file = disk.open(&temporary, OpenMode::CreateOrWrite)?;
     file.set_len(0)?;
     file.write_at(bytes, 0)?;
     file.sync_data()?;
-    disk.rename(&temporary, path)?;
-    disk.sync_dir(dir)
+    Ok(temporary)
 }
 
 /// Reads a whole file of at most [`SMALL_LEN_MAX`] bytes; `None` if there is none.

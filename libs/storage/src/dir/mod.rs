@@ -261,6 +261,7 @@ impl LogDir {
         self.change("making a partition", || {
             self.state.forget(std::slice::from_ref(tp))?;
             disk.create_dir(&dir)?;
+            // The opening creates the first segment, and syncs the directory for both.
             write_topic_id(disk, &dir, topic_id)
         })?;
         self.open_partition(tp, topic_id, config)
@@ -295,7 +296,10 @@ impl LogDir {
             Some(found) if !is_damaged_topic_id(found, topic_id) => {
                 return Err(OpenError::OtherTopicId { partition: tp.clone(), found, expected: topic_id });
             }
-            Some(_) | None => self.change("writing partition.metadata", || write_topic_id(&**disk, &dir, topic_id))?,
+            Some(_) | None => self.change("writing partition.metadata", || {
+                write_topic_id(&**disk, &dir, topic_id)?;
+                disk.sync_dir(&dir)
+            })?,
         }
         let recovery_point = match self.state.recovery_point(tp) {
             Some(POINT_UNKNOWN) => RecoveryPoint::Unknown,
@@ -332,7 +336,7 @@ impl LogDir {
 
     /// Writes recovery points and log starts of the open logs, so that recovery begins there.
     ///
-    /// Call each log's [`PartitionLog::prepare_checkpoint`] first. This call also makes DeleteRecords durable.
+    /// Call each log's [`PartitionLog::prepare_checkpoint`] first. This call also makes the start of a log without a marker durable.
     ///
     /// # Errors
     /// [`OpenError::LogDirOffline`].
@@ -432,11 +436,13 @@ pub(crate) fn parse_topic_id(bytes: &[u8]) -> Option<TopicId> {
     TopicId::from_base64(lines.next()?.strip_prefix("topic_id: ")?)
 }
 
+/// Durable with the next sync of `dir`.
 fn write_topic_id(disk: &dyn Disk, dir: &Path, topic_id: TopicId) -> io::Result<()> {
+    let (path, text) = (dir.join(PARTITION_METADATA), format!("version: 0\ntopic_id: {topic_id}\n"));
+    let temporary = checkpoint::write_temporary(disk, &path, text.as_bytes())?;
     // The directory's own name first: a creation that was interrupted is completed only if the id is missing.
     disk.sync_dir(dir.parent().ok_or(io::ErrorKind::InvalidInput)?)?;
-    let text = format!("version: 0\ntopic_id: {topic_id}\n");
-    checkpoint::replace(disk, &dir.join(PARTITION_METADATA), text.as_bytes())
+    disk.rename(&temporary, &path)
 }
 
 /// Kafka's name for a directory that awaits deletion: `topic-3.<32 hex digits>-delete`, shortened to fit a file name.

@@ -282,6 +282,16 @@ impl DirState {
         self.write(&mut checkpoints)
     }
 
+    /// Makes sure that the checkpoint has the start of an open log, if that lies inside a segment.
+    pub(crate) fn save_log_start(&self, tp: &TopicPartition) -> io::Result<()> {
+        let mut checkpoints = self.checkpoints();
+        let stored = checkpoints.log_starts.get(tp).filter(|_| !checkpoints.are_points_unsaved);
+        let is_missing = |view: &Arc<ReadView>| {
+            view.log_start_offset() > view.first_base_offset() && stored != Some(view.log_start_offset())
+        };
+        if checkpoints.open.get(tp).is_some_and(is_missing) { self.write(&mut checkpoints) } else { Ok(()) }
+    }
+
     fn write(&self, checkpoints: &mut Checkpoints) -> io::Result<()> {
         for (tp, view) in checkpoints.open.clone() {
             checkpoints.note(&tp, &view);

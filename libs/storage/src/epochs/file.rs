@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
+use thalweg_world::disk::OpenMode;
 
 use crate::epochs::{self, LeaderEpochs};
 use crate::partition_dir::PartitionDir;
@@ -13,6 +14,9 @@ use crate::partition_dir::PartitionDir;
 ///
 /// An epoch is saved with the flush of its first records, so that no append waits for a disk. Until then recovery reads
 /// it from the records themselves.
+///
+/// A first file with one epoch is not synced (REPLICATION G3). That epoch covers the whole log, so if a power cut leaves the file
+/// missing or torn, any remaining batch gives the same list, also after compaction.
 #[derive(Debug)]
 pub(crate) struct EpochFile {
     partition_dir: Arc<PartitionDir>,
@@ -26,6 +30,7 @@ pub(crate) struct UnsavedEpochs {
     file: Arc<EpochFile>,
     epochs: LeaderEpochs,
     cuts: Option<u64>,
+    needs_sync: bool,
 }
 
 impl EpochFile {
@@ -34,8 +39,9 @@ impl EpochFile {
     }
 
     /// To be saved on another thread.
-    pub(crate) fn unsaved(self: &Arc<Self>, epochs: LeaderEpochs) -> UnsavedEpochs {
-        UnsavedEpochs { file: Arc::clone(self), epochs, cuts: *self.lock() }
+    pub(crate) fn unsaved(self: &Arc<Self>, epochs: LeaderEpochs, has_file: bool) -> UnsavedEpochs {
+        let needs_sync = has_file || epochs.entries().len() > 1;
+        UnsavedEpochs { file: Arc::clone(self), epochs, cuts: *self.lock(), needs_sync }
     }
 
     /// Blocks other writers while it is held. The epochs that they took earlier are outdated afterwards.
@@ -57,13 +63,24 @@ impl EpochFile {
 }
 
 impl UnsavedEpochs {
-    /// Durable on return, unless the log was truncated or closed meanwhile.
-    pub(crate) fn save(&self) -> io::Result<()> {
+    pub(crate) fn needs_sync(&self) -> bool {
+        self.needs_sync
+    }
+
+    /// Does nothing if the log was truncated or closed meanwhile. Returns whether it has synced the directory.
+    pub(crate) fn save(&self) -> io::Result<bool> {
         let cuts = self.file.lock();
         if cuts.is_none() || *cuts != self.cuts {
-            return Ok(());
+            return Ok(false);
         }
-        let partition_dir = &self.file.partition_dir;
-        self.epochs.write(&*partition_dir.disk, &partition_dir.path.join(epochs::FILE_NAME))
+        let (disk, path) = (&*self.file.partition_dir.disk, self.file.partition_dir.path.join(epochs::FILE_NAME));
+        if !self.needs_sync {
+            match disk.open(&path, OpenMode::CreateNew) {
+                // An inline flush has overtaken this one.
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+                file => return file?.write_at(self.epochs.text().as_bytes(), 0).map(|()| false),
+            }
+        }
+        self.epochs.write(disk, &path).map(|()| true)
     }
 }

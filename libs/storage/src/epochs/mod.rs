@@ -143,11 +143,15 @@ impl LeaderEpochs {
     /// # Errors
     /// The file system's error. The old file is then intact.
     pub fn write(&self, disk: &dyn Disk, path: &Path) -> std::io::Result<()> {
+        checkpoint::replace(disk, path, self.text().as_bytes())
+    }
+
+    fn text(&self) -> String {
         let mut text = format!("0\n{}\n", self.entries.len());
         for entry in &self.entries {
             text.push_str(&format!("{} {}\n", entry.epoch, entry.start_offset));
         }
-        checkpoint::replace(disk, path, text.as_bytes())
+        text
     }
 }
 

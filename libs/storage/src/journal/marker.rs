@@ -14,7 +14,6 @@ use thalweg_world::disk::{DiskFile, OpenMode};
 
 use super::{Journal, found};
 use crate::partition_dir::{self, LOG, PartitionDir};
-use crate::segment::Segment;
 
 /// An active segment with a marker. Shared by its log and the journal.
 #[derive(Debug)]
@@ -39,20 +38,16 @@ pub(crate) struct PendingEntry {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Marker {
+pub(crate) struct Marker {
     pub base_offset: Offset,
     pub token: u64,
 }
 
 impl JournaledSegment {
-    /// Creates the marker of an active segment. It is durable with the next sync of the directory.
-    pub(crate) fn create(journal: &Journal, segment: &Segment) -> io::Result<Arc<JournaledSegment>> {
-        let (base_offset, partition_dir) = (segment.base_offset, &segment.partition_dir);
-        let token = journal.next_token.fetch_add(1, Ordering::Relaxed);
-        let file = Mutex::new(Some(segment.pinned_log()?));
-        partition_dir.disk.open(&partition_dir.path.join(Marker { base_offset, token }.name()), OpenMode::CreateNew)?;
-        let (last_round, is_leaving, has_left) = Default::default();
-        Ok(Arc::new(JournaledSegment { token, base_offset, file, last_round, is_leaving, has_left }))
+    /// `log`: the pinned `.log` file of the active segment, through which it is written.
+    pub(crate) fn new(Marker { base_offset, token }: Marker, log: Arc<dyn DiskFile>) -> Arc<JournaledSegment> {
+        let (file, (last_round, is_leaving, has_left)) = (Mutex::new(Some(log)), Default::default());
+        Arc::new(JournaledSegment { token, base_offset, file, last_round, is_leaving, has_left })
     }
 
     /// `None` once [`JournaledSegment::remove_marker`] or [`JournaledSegment::leave`] has begun.
@@ -121,6 +116,14 @@ impl JournaledSegment {
 }
 
 impl Marker {
+    /// Durable with the next sync of the directory. `None` without a journal, or if the file cannot be created: the log then syncs its
+    /// own segment.
+    pub(crate) fn create(journal: &Journal, partition_dir: &PartitionDir, base_offset: Offset) -> Option<Marker> {
+        let token = journal.exists().then(|| journal.next_token.fetch_add(1, Ordering::Relaxed))?;
+        let marker = Marker { base_offset, token };
+        partition_dir.disk.open(&partition_dir.path.join(marker.name()), OpenMode::CreateNew).ok().map(|_| marker)
+    }
+
     pub(super) fn parse(name: &str) -> Option<Marker> {
         let (base, token) = name.strip_suffix(SUFFIX)?.split_once('.')?;
         let marker =

@@ -33,8 +33,8 @@ impl PartitionLog {
 
     /// Raises the log's start (delete-records, or a leader's start); records below can no longer be read.
     ///
-    /// The caller must not exceed its high watermark (G9), and must write the checkpoint of log starts before it
-    /// responds. Returns the start, which never falls.
+    /// The caller must not exceed its high watermark (G9). Unless [`PartitionLog::is_log_start_durable`], it must write the
+    /// checkpoint of log starts before it responds. Returns the start, which never falls.
     ///
     /// # Errors
     /// [`LogError::OutOfRange`]: beyond the log's end.
@@ -50,6 +50,11 @@ impl PartitionLog {
             self.epochs.start_at(offset);
         }
         Ok(self.log_start_offset())
+    }
+
+    /// Whether the log start survives a power cut without the checkpoint of log starts.
+    pub fn is_log_start_durable(&self) -> bool {
+        self.start.is_durable()
     }
 
     /// Deletes the segments that exceed the retention by time or size, or lie below the log's start; none above

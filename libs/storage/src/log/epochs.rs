@@ -19,6 +19,8 @@ pub(super) struct EpochCache {
     file: Arc<EpochFile>,
     /// The file has other epochs. Those that a ticket took along are saved unless the log is truncated or closed before.
     is_unsaved: bool,
+    /// The file exists, or a ticket is about to create it.
+    has_file: bool,
 }
 
 impl Deref for EpochCache {
@@ -31,9 +33,14 @@ impl Deref for EpochCache {
 
 impl EpochCache {
     /// The file and `view` have these epochs already.
-    pub(super) fn new(epochs: LeaderEpochs, partition_dir: &Arc<PartitionDir>, view: &Arc<ReadView>) -> EpochCache {
+    pub(super) fn new(
+        epochs: LeaderEpochs,
+        has_file: bool,
+        partition_dir: &Arc<PartitionDir>,
+        view: &Arc<ReadView>,
+    ) -> EpochCache {
         let file = Arc::new(EpochFile::new(Arc::clone(partition_dir)));
-        EpochCache { epochs, view: Arc::clone(view), file, is_unsaved: false }
+        EpochCache { epochs, view: Arc::clone(view), file, is_unsaved: false, has_file }
     }
 
     pub(super) fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) {
@@ -56,7 +63,10 @@ impl EpochCache {
 
     /// The epochs for a flush to save, if they have changed.
     pub(super) fn take_unsaved(&mut self) -> Option<UnsavedEpochs> {
-        std::mem::take(&mut self.is_unsaved).then(|| self.file.unsaved(self.epochs.clone()))
+        std::mem::take(&mut self.is_unsaved).then(|| {
+            let had_file = std::mem::replace(&mut self.has_file, true);
+            self.file.unsaved(self.epochs.clone(), had_file)
+        })
     }
 
     /// A flush may have failed to save them.
@@ -89,8 +99,8 @@ impl EpochCache {
     }
 
     /// Takes the epochs that recovery found and stored after a truncation.
-    pub(super) fn reload(&mut self, epochs: LeaderEpochs) {
-        (self.epochs, self.is_unsaved) = (epochs, false);
+    pub(super) fn reload(&mut self, epochs: LeaderEpochs, has_file: bool) {
+        (self.epochs, self.is_unsaved, self.has_file) = (epochs, false, has_file);
         self.view.publish_epochs(&self.epochs);
     }
 

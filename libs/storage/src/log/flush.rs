@@ -59,7 +59,7 @@ impl FlushTicket {
         self.work.files.iter().for_each(|file| file.write_out(0, u64::from(u32::MAX)));
     }
 
-    /// Makes tickets of one log dir durable with one sync of its journal; [`FlushTicket::sync`] then returns at once. Tickets that
+    /// Makes tickets of one log dir durable with one sync of its journal; [`FlushTicket::sync`] then waits for no sync. Tickets that
     /// the journal did not take are unchanged. Blocks on the disk.
     pub fn write_to_journal<'a>(tickets: impl IntoIterator<Item = &'a mut FlushTicket>) {
         let mut tickets: Vec<&mut FlushTicket> = tickets.into_iter().collect();
@@ -93,10 +93,8 @@ impl FlushTicket {
         for file in &self.work.files {
             file.sync_data()?;
         }
-        if let Some(partition_dir) = &self.work.names {
-            partition_dir.sync_dir()?;
-        }
-        self.epochs.as_ref().map_or(Ok(()), UnsavedEpochs::save)
+        let is_dir_synced = self.epochs.as_ref().map_or(Ok(false), UnsavedEpochs::save)?;
+        self.work.names.as_ref().filter(|_| !is_dir_synced).map_or(Ok(()), |partition_dir| partition_dir.sync_dir())
     }
 }
 
@@ -115,7 +113,7 @@ impl PartitionLog {
 
         let mut work = self.flush.begin(&self.active, may_journal);
         let epochs = self.epochs.take_unsaved();
-        work.entry.take_if(|_| epochs.is_some());
+        work.entry.take_if(|_| epochs.as_ref().is_some_and(UnsavedEpochs::needs_sync));
         let (dir, journal) = (Arc::clone(&self.dir), Arc::clone(self.flush.journal()));
         Some(FlushTicket {
             dir,

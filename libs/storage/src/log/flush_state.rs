@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use thalweg_world::disk::DiskFile;
 
 use super::active::ActiveSegment;
-use crate::journal::marker::{JournaledSegment, PendingEntry};
+use crate::journal::marker::{JournaledSegment, Marker, PendingEntry};
 use crate::journal::{ENTRY_BYTES_MAX, Journal};
 use crate::partition_dir::PartitionDir;
 use crate::segment::{Segment, SegmentEnd};
@@ -57,11 +57,13 @@ impl FlushWork {
 }
 
 impl FlushState {
-    /// For a log that is synced.
-    pub(super) fn new(journal: Arc<Journal>, active: &ActiveSegment) -> FlushState {
+    /// For a log that is synced, with its `marker`.
+    pub(super) fn new(journal: Arc<Journal>, active: &ActiveSegment, marker: Option<Marker>) -> FlushState {
+        let journaled =
+            marker.and_then(|marker| Some(JournaledSegment::new(marker, active.segment.pinned_log().ok()?)));
         FlushState {
             journal,
-            journaled: None,
+            journaled,
             files: Vec::new(),
             are_names_unsynced: false,
             size_at_flush: active.size,
@@ -186,12 +188,12 @@ impl FlushState {
 
     /// The log is being dropped, and the journal may be keeping its file open.
     pub(super) fn close(&self) {
-        if self.is_journaled() {
+        if self.is_journaled() && self.size_at_flush > 0 {
             self.journal.want_checkpoint();
         }
     }
 
-    /// The first small flush of a segment creates the marker instead.
+    /// The first small flush of a segment that has no marker creates one instead.
     fn journal_entry(&mut self, active: &ActiveSegment) -> Option<PendingEntry> {
         let range = self.size_at_flush.min(active.size)..active.size;
         if range.is_empty() || range.end - range.start > ENTRY_BYTES_MAX || !self.journal.exists() {
@@ -200,9 +202,9 @@ impl FlushState {
         if let Some(segment) = self.journaled() {
             return segment.entry(range);
         }
-        // Without a marker the log goes on syncing its own segment.
-        self.journaled = JournaledSegment::create(&self.journal, &active.segment).ok();
-        self.are_names_unsynced |= self.journaled.is_some();
+        let (segment, log) = (&active.segment, active.segment.pinned_log().ok()?);
+        let marker = Marker::create(&self.journal, &segment.partition_dir, segment.base_offset)?;
+        (self.journaled, self.are_names_unsynced) = (Some(JournaledSegment::new(marker, log)), true);
         None
     }
 }

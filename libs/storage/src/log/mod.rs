@@ -103,7 +103,15 @@ impl PartitionLog {
         log_start_checkpoint: Offset,
     ) -> Result<PartitionLog, OpenError> {
         let gaps = Gaps::unmarked(config.compact, dir.cleaned.offset(&tp));
-        let recovered = recovery::recover(&partition_dir, &dir, &config, gaps, recovery_point, log_start_checkpoint)?;
+        let recovered = recovery::recover(
+            &partition_dir,
+            &dir,
+            Some(&journal),
+            &config,
+            gaps,
+            recovery_point,
+            log_start_checkpoint,
+        )?;
         let active = active_of(&recovered.segments, recovered.builder.clone(), &config)
             .map_err(|source| OpenError::Io { path: partition_dir.path.clone(), source })?;
         let removal_state = RemovalState::read(&partition_dir, active.next_offset)
@@ -111,6 +119,7 @@ impl PartitionLog {
         let Recovered {
             segments,
             epochs,
+            has_epoch_file,
             producers,
             snapshots,
             log_start_offset,
@@ -118,6 +127,7 @@ impl PartitionLog {
             retired,
             gaps,
             clean_marker,
+            journal_marker,
             report,
             ..
         } = recovered;
@@ -131,9 +141,9 @@ impl PartitionLog {
             topic_id,
             start: LogStart::new(start_marker, &partition_dir, &view),
             segments: SegmentList::new(segments, retired, &view),
-            epochs: EpochCache::new(epochs, &partition_dir, &view),
+            epochs: EpochCache::new(epochs, has_epoch_file, &partition_dir, &view),
             snapshots: ProducerSnapshots::new(snapshots, &partition_dir),
-            flush: FlushState::new(journal, &active),
+            flush: FlushState::new(journal, &active, journal_marker),
             partition_dir,
             dir,
             config,

@@ -21,11 +21,13 @@ pub(super) struct LogStart {
     view: Arc<ReadView>,
     /// See [`crate::partition_dir::start_marker`].
     marker: Option<Offset>,
+    /// The offset that the marker had at its last sync by this log.
+    synced: Option<Offset>,
 }
 
 impl LogStart {
     pub(super) fn new(marker: Option<Offset>, partition_dir: &Arc<PartitionDir>, view: &Arc<ReadView>) -> LogStart {
-        LogStart { partition_dir: Arc::clone(partition_dir), view: Arc::clone(view), marker }
+        LogStart { partition_dir: Arc::clone(partition_dir), view: Arc::clone(view), marker, synced: None }
     }
 
     pub(super) fn offset(&self) -> Offset {
@@ -34,6 +36,11 @@ impl LogStart {
 
     pub(super) fn has_marker(&self) -> bool {
         self.marker.is_some()
+    }
+
+    /// Whether the marker is known to hold the start durably.
+    pub(super) fn is_durable(&self) -> bool {
+        self.marker == Some(self.offset()) && self.synced == self.marker
     }
 
     /// Does not sync: a log without a marker is valid.
@@ -49,6 +56,7 @@ impl LogStart {
     pub(super) fn raise(&mut self, to: Offset) -> io::Result<()> {
         if self.move_marker(to)? {
             self.partition_dir.sync_dir()?;
+            self.synced = self.marker;
         }
         self.view.publish_log_start(self.offset().max(to));
         Ok(())
@@ -75,6 +83,7 @@ impl LogStart {
 
     /// For a log that is being emptied. Durable with the next sync of the directory.
     pub(super) fn remove_marker(&mut self) -> io::Result<()> {
+        self.synced = None;
         self.marker.take().map_or(Ok(()), |offset| self.partition_dir.remove(offset, LOG_START).map(drop))
     }
 

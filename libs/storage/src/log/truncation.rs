@@ -120,6 +120,8 @@ impl PartitionLog {
             log.lower(Offset::ZERO)?;
             log.epochs.remove_file(&log.partition_dir)?;
             log.snapshots.remove(|_| true)?;
+            // Else a crash after the next step would bring deleted records back.
+            log.dir.save_log_start(&log.tp)?;
             log.start.remove_marker()?;
             for segment in log.segments.iter().rev() {
                 if let Some(stray) = stray {
@@ -160,8 +162,15 @@ impl PartitionLog {
     /// Reopens the log after a truncation, and rebuilds all derived state.
     fn reload(&mut self, log_end_offset: Offset, log_start_offset: Offset) -> Result<(), LogError> {
         let point = RecoveryPoint::Known(log_end_offset);
-        let recovered =
-            recovery::recover(&self.partition_dir, &self.dir, &self.config, self.view.gaps(), point, log_start_offset);
+        let recovered = recovery::recover(
+            &self.partition_dir,
+            &self.dir,
+            None,
+            &self.config,
+            self.view.gaps(),
+            point,
+            log_start_offset,
+        );
         let recovered = match recovered {
             Ok(recovered) => recovered,
             Err(error) if error.shortage().is_some() => return Err(LogError::Open(error)),
@@ -172,7 +181,17 @@ impl PartitionLog {
                 return Err(LogError::Open(error));
             }
         };
-        let Recovered { segments, builder, epochs, producers, snapshots, log_start_offset, retired, .. } = recovered;
+        let Recovered {
+            segments,
+            builder,
+            epochs,
+            has_epoch_file,
+            producers,
+            snapshots,
+            log_start_offset,
+            retired,
+            ..
+        } = recovered;
         self.change(|log| {
             log.active = active_of(&segments, builder, &log.config)?;
             Ok(())
@@ -182,7 +201,7 @@ impl PartitionLog {
         self.snapshots = ProducerSnapshots::new(snapshots, &self.partition_dir);
         self.flush.reload(&self.active);
         self.segments.reload(segments, retired);
-        self.epochs.reload(epochs);
+        self.epochs.reload(epochs, has_epoch_file);
         self.start.reload(log_start_offset);
         self.view.publish_flushed(log_end_offset);
         self.view.publish_first_unstable(self.producers.first_unstable_offset());

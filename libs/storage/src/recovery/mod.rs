@@ -30,7 +30,8 @@ use crate::error::OpenError;
 use crate::index::builder::IndexBuilder;
 use crate::index::offset_index;
 use crate::index::time_index;
-use crate::journal;
+use crate::journal::marker::Marker;
+use crate::journal::{self, Journal};
 use crate::partition_dir::start_marker;
 use crate::partition_dir::{self, CLEANED, DELETED, DERIVED, LOG, PartitionDir, SNAPSHOT, SWAP};
 use crate::producers::ProducerState;
@@ -57,6 +58,7 @@ pub(crate) struct Recovered {
     /// Of the last segment.
     pub builder: IndexBuilder,
     pub epochs: LeaderEpochs,
+    pub has_epoch_file: bool,
     pub producers: ProducerState,
     /// Offsets that have a `.snapshot` file.
     pub snapshots: BTreeSet<Offset>,
@@ -66,6 +68,8 @@ pub(crate) struct Recovered {
     pub retired: Vec<PathBuf>,
     pub gaps: Gaps,
     pub clean_marker: Option<Offset>,
+    /// Of a first segment that was just created.
+    pub journal_marker: Option<Marker>,
     pub report: RecoveryReport,
 }
 
@@ -80,13 +84,14 @@ pub struct RecoveryReport {
     pub rebuilt_count: u32,
 }
 
-/// Opens the log in `place`, and creates a first segment if there is none.
+/// Opens the log in `place`, and creates a first segment if there is none. That segment gets a marker of `journal`.
 ///
 /// # Errors
 /// [`OpenError::Corrupt`]: data that was flushed is damaged or missing; nothing was changed.
 pub(crate) fn recover(
     partition_dir: &Arc<PartitionDir>,
     dir: &DirState,
+    journal: Option<&Journal>,
     config: &LogConfig,
     gaps: Gaps,
     recovery_point: RecoveryPoint,
@@ -95,6 +100,7 @@ pub(crate) fn recover(
     let recovery = Recovery {
         partition_dir,
         dir,
+        journal,
         config,
         gaps,
         recovery_point,
@@ -107,6 +113,7 @@ pub(crate) fn recover(
 pub(crate) struct Recovery<'a> {
     partition_dir: &'a Arc<PartitionDir>,
     dir: &'a DirState,
+    journal: Option<&'a Journal>,
     config: &'a LogConfig,
     gaps: Gaps,
     recovery_point: RecoveryPoint,
@@ -134,13 +141,14 @@ impl Recovery<'_> {
         let start_marker = self.check_markers(&files)?;
         let log_start_checkpoint = start_marker.unwrap_or(log_start_checkpoint);
         self.remove_leftovers(&files, start_marker)?;
+        let mut journal_marker = None;
         if files.logs.is_empty() {
             if let RecoveryPoint::Known(point) = self.recovery_point
                 && point > log_start_checkpoint
             {
                 return Err(self.corrupt(point, 0, point, "the segment files are missing"));
             }
-            self.create_first(log_start_checkpoint, &mut files)?;
+            journal_marker = self.create_first(log_start_checkpoint, &mut files)?;
         }
         let first_base = files.logs[0].0;
         let point = match self.recovery_point {
@@ -190,6 +198,7 @@ impl Recovery<'_> {
         Ok(Recovered {
             segments,
             builder,
+            has_epoch_file: files.names.contains(crate::epochs::FILE_NAME) || !epochs.entries().is_empty(),
             epochs,
             producers,
             snapshots,
@@ -198,6 +207,7 @@ impl Recovery<'_> {
             retired,
             gaps,
             clean_marker: cleaner_checkpoint::find_marker(files.names.iter()),
+            journal_marker,
             report,
         })
     }
@@ -257,12 +267,18 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    fn create_first(&self, base_offset: Offset, files: &mut Files) -> Result<(), OpenError> {
+    fn create_first(&self, base_offset: Offset, files: &mut Files) -> Result<Option<Marker>, OpenError> {
         let segment = Segment::new(self.partition_dir, base_offset, SegmentEnd { next_offset: base_offset, size: 0 });
         segment.create_log().map_err(|error| self.io(error))?;
+        // Durable with the segment, so that the first flush can go through the journal (J2).
+        let marker = self.journal.and_then(|journal| Marker::create(journal, self.partition_dir, base_offset));
         self.synced(self.partition_dir.sync_dir())?;
+        // After the sync: if the process is killed before it, the next opening misses the indexes, and so syncs the directory.
+        for index in [segment.offset_index.file(), segment.time_index.file()] {
+            index.replace_from(0, &[]).map_err(|error| self.io(error))?;
+        }
         files.logs.push((base_offset, 0));
-        Ok(())
+        Ok(marker)
     }
 
     /// Removes a torn tail: first the later segments, newest first, and then the rest of this one. Truncating in place

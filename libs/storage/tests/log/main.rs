@@ -23,6 +23,7 @@ mod shortage;
 #[path = "../../../../tests/fuzz/src/storage_targets.rs"]
 pub mod storage_targets;
 mod support;
+mod syncs;
 mod time;
 mod txn_index;
 #[path = "../../../../tests/fuzz/src/uncounted_disk.rs"]

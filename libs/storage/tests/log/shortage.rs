@@ -100,6 +100,8 @@ fn a_sync_that_reports_no_space_is_still_never_retried() {
     for operation in [Operation::SyncData, Operation::SyncDir] {
         let (disk, dir, mut log) = new_log(small_config());
         append(&mut log, batch(0, 1)).unwrap();
+        // A second epoch needs a sync of the directory.
+        log.begin_epoch(LeaderEpoch(1)).unwrap();
         disk.inject(Fault { operation, skip: 0, error: ErrorKind::StorageFull, short: 0 });
         assert!(matches!(log.sync(), Err(LogError::LogDirOffline)) && dir.is_offline());
     }

@@ -26,7 +26,7 @@ fn a_follower_without_the_policy_copies_gaps_and_survives_a_power_cut() {
     while follower.fetch(&leader.log.view(), 1) {}
     assert_eq!(follower.log.view().epoch_for(Offset(4)), Some(LeaderEpoch(0)));
     let disk = follower.disk.crash(&mut |_| Survival::Lost);
-    disk.remove_file(&partition_path("leader-epoch-checkpoint")).unwrap();
+    assert!(disk.contents(&partition_path("leader-epoch-checkpoint")).is_err(), "a first epoch is not synced");
     let follower = Replica::open_uncompacted(disk);
     assert_eq!((follower.text().as_str(), follower.log.view().epoch_for(Offset(4))), ("c6 a9", Some(LeaderEpoch(0))));
     follower.scrub();
