@@ -96,6 +96,14 @@ pub trait KvStore: View + Send + Sync + 'static {
     /// The disk failed; nothing of the batch counts, and the node must stop.
     fn write(&self, batch: Batch) -> io::Result<()>;
 
+    /// As [`KvStore::write`], for a caller that asks for a sync next. A store may leave the work to that sync.
+    ///
+    /// # Errors
+    /// As [`KvStore::write`].
+    fn write_before_sync(&self, batch: Batch) -> io::Result<()> {
+        self.write(batch)
+    }
+
     /// Returns once every batch written before is on stable storage.
     ///
     /// # Errors

@@ -168,7 +168,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if let Some(committed) = self.committed().take() {
             batch.put(Space::Meta, COMMITTED, codec::log_id_to(&committed).encode_to_vec());
         }
-        self.store.write(batch)?;
+        self.store.write_before_sync(batch)?;
         if let Some(last) = entries.last() {
             self.positions.set_log_end(Some(last.log_id));
         }

@@ -7,9 +7,11 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::blocking::blocking;
 use crate::store::{Batch, KvStore, Op, Snapshots, Space, View, Visit};
@@ -69,6 +71,23 @@ impl QueuedStore {
         self.shared.state().log_bytes
     }
 
+    /// Wakes no thread.
+    fn enqueue(&self, batch: Batch) -> io::Result<MutexGuard<'_, State>> {
+        let is_full = self.shared.state().queued_bytes > self.queued_bytes_max;
+        if is_full {
+            self.drained()?;
+        }
+        let bytes = batch.ops.iter().map(|(_, op)| size(op)).sum();
+        let log_bytes: usize = batch.ops.iter().filter(|(space, _)| *space == Space::Log).map(|(_, op)| size(op)).sum();
+        let mut state = self.shared.state();
+        state.check()?;
+        state.queue.push_back((batch, bytes));
+        state.queued_bytes += bytes;
+        state.submitted_count += 1;
+        state.log_bytes += log_bytes as u64;
+        Ok(state)
+    }
+
     /// The inner store, once it has every batch submitted so far.
     fn drained(&self) -> io::Result<&dyn KvStore> {
         let target = {
@@ -99,20 +118,17 @@ impl View for QueuedStore {
 
 impl KvStore for QueuedStore {
     fn write(&self, batch: Batch) -> io::Result<()> {
-        let is_full = self.shared.state().queued_bytes > self.queued_bytes_max;
-        if is_full {
-            self.drained()?;
-        }
-        let bytes = batch.ops.iter().map(|(_, op)| size(op)).sum();
-        let log_bytes: usize = batch.ops.iter().filter(|(space, _)| *space == Space::Log).map(|(_, op)| size(op)).sum();
-        let mut state = self.shared.state();
-        state.check()?;
-        state.queue.push_back((batch, bytes));
-        state.queued_bytes += bytes;
-        state.submitted_count += 1;
-        state.log_bytes += log_bytes as u64;
-        drop(state);
+        drop(self.enqueue(batch)?);
         self.shared.work.notify_one();
+        Ok(())
+    }
+
+    /// The thread that syncs writes the batch, unless it is busy with an earlier sync.
+    fn write_before_sync(&self, batch: Batch) -> io::Result<()> {
+        let is_syncing = !self.enqueue(batch)?.syncs.is_empty();
+        if is_syncing {
+            self.shared.work.notify_one();
+        }
         Ok(())
     }
 
@@ -146,13 +162,14 @@ impl Drop for QueuedStore {
 
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn write_until_closed(&self) {
         loop {
             let is_idle = |state: &mut State| state.queue.is_empty() && !state.is_closed;
-            let state = self.work.wait_while(self.state(), is_idle).unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.state();
+            self.work.wait_while(&mut state, is_idle);
             let (target, is_closed) = (state.submitted_count, state.is_closed);
             drop(state);
             if self.write_up_to(target).is_err() || is_closed {
@@ -168,7 +185,7 @@ impl Shared {
         while state.written_count < target {
             state.check()?;
             if state.is_writing {
-                state = self.progress.wait(state).unwrap_or_else(PoisonError::into_inner);
+                self.progress.wait(&mut state);
                 continue;
             }
             let (batch, bytes) = state.queue.pop_front().expect("an unwritten batch is queued or being written");
@@ -233,7 +250,7 @@ mod tests {
 
     impl KvStore for Gated {
         fn write(&self, batch: Batch) -> io::Result<()> {
-            self.results.lock().unwrap().recv_timeout(Duration::from_secs(60)).map_err(io::Error::other)??;
+            self.results.lock().recv_timeout(Duration::from_secs(60)).map_err(io::Error::other)??;
             self.store.write(batch)
         }
         fn sync(&self) -> io::Result<()> {
