@@ -164,7 +164,8 @@ impl<T, R> Shared<T, R> {
         loop {
             {
                 let state = self.state();
-                if state.waiting.len() >= state.wanted {
+                // A lone caller's next item starts a new driver, which costs less than a timer.
+                if state.waiting.len() >= state.wanted || state.wanted == 1 {
                     return;
                 }
             }
