@@ -4,7 +4,7 @@ use bytes::Bytes;
 use thalweg_model::clock::TOLERANCE_MS;
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_proto::v1::{EpochStart, LateRecords, ObjectChunk, ObjectEntry, ObjectId};
-use thalweg_wire::batch::{BatchHeader, Batches, verify_crc};
+use thalweg_wire::batch::{BatchHeader, Batches, checksum_append, verify_crc};
 
 /// Consecutive batches. Without any, the object records only a new head.
 #[derive(Clone, Debug)]
@@ -105,7 +105,7 @@ impl ObjectData {
         }
         let chunk = self.chunks.last_mut().expect("there is a chunk by now");
         chunk.bytes += u32::try_from(batch.len()).expect("a batch's length has 31 bits");
-        chunk.crc = crc32c::crc32c_append(chunk.crc, batch);
+        chunk.crc = checksum_append(chunk.crc, batch);
         if header.record_count > 0 && !header.is_control() {
             chunk.max_timestamp = chunk.max_timestamp.max(header.max_timestamp.0);
         }

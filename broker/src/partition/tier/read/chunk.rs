@@ -7,7 +7,7 @@ use bytes::Bytes;
 use thalweg_model::Offset;
 use thalweg_model::late::LateRange;
 use thalweg_storage::{LogSlice, ReadError};
-use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, Batches, checksum};
+use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, Batches, checksum_append};
 use thalweg_world::disk::DiskFile;
 
 use super::footers::Footer;
@@ -24,8 +24,9 @@ pub(crate) struct Chunk {
     file: Arc<dyn DiskFile>,
     /// The start, the end, and between them the first boundary after each [`STRIDE_BYTES`].
     marks: Vec<Boundary>,
-    /// Of each [`BLOCK_BYTES`] of a file on the disk. Unlike the CRCs of the batches, they cover offsets and leader epochs.
-    block_crcs: Vec<u32>,
+    /// Of all bytes before each multiple of [`BLOCK_BYTES`], and before the end. Unlike the CRCs of the batches, they cover offsets
+    /// and leader epochs.
+    prefix_crcs: Vec<u32>,
 }
 
 /// What the footer does not say of a chunk. Both offsets are exclusive.
@@ -63,7 +64,12 @@ impl Chunk {
         bytes: Bytes,
         spool: Option<&Spool>,
     ) -> Result<Chunk, &'static str> {
-        if crc32c::crc32c(&bytes) != object.content.chunks[index].crc {
+        let (mut crc, mut prefix_crcs) = (0, vec![0]);
+        for block in bytes.chunks(BLOCK_BYTES) {
+            crc = checksum_append(crc, block);
+            prefix_crcs.push(crc);
+        }
+        if crc != object.content.chunks[index].crc {
             return Err("a chunk has a wrong checksum");
         }
         let mut end = Boundary { position: 0, offset: Offset::NONE };
@@ -86,9 +92,8 @@ impl Chunk {
         let extent = *object.extents[index].get_or_init(|| Extent { end: end.offset, records_end });
         let file = spool.and_then(|spool| spool.write(&bytes));
         let is_in_memory = file.is_none();
-        let block_crcs = if is_in_memory { Vec::new() } else { bytes.chunks(BLOCK_BYTES).map(checksum).collect() };
         let file = file.unwrap_or_else(|| Arc::new(MemoryFile(bytes)));
-        Ok(Chunk { object, index, extent, is_in_memory, has_empty_batches, file, marks, block_crcs })
+        Ok(Chunk { object, index, extent, is_in_memory, has_empty_batches, file, marks, prefix_crcs })
     }
 
     /// As [`thalweg_storage::ReadView::read`]. Empty at the chunk's end.
@@ -132,10 +137,10 @@ impl Chunk {
             return Ok(true);
         }
         let mut block = vec![0; BLOCK_BYTES];
-        let blocks = (0..positions.end).step_by(BLOCK_BYTES).zip(&self.block_crcs);
-        for (position, crc) in blocks.skip(positions.start as usize / BLOCK_BYTES) {
+        let blocks = (0..positions.end).step_by(BLOCK_BYTES).zip(self.prefix_crcs.array_windows::<2>());
+        for (position, [before, after]) in blocks.skip(positions.start as usize / BLOCK_BYTES) {
             let count = self.file.read_at(&mut block, position)?;
-            if checksum(&block[..count]) != *crc {
+            if checksum_append(*before, &block[..count]) != *after {
                 return Ok(false);
             }
         }
