@@ -5,6 +5,7 @@
 pub mod access;
 pub mod clocks;
 pub mod compaction;
+pub mod compression;
 pub mod diagnosis;
 pub mod exposure;
 pub mod group_rebalance;
@@ -22,6 +23,7 @@ pub mod queues;
 pub mod replicas;
 pub mod report;
 pub mod reset;
+pub mod several;
 pub mod tiering;
 
 pub use question::{Question, TypedQuestion, typed};

@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 use thalweg_wire::messages::InspectRequest;
 
 use crate::{
-    access, clocks, diagnosis, exposure, group_rebalance, health, history, holds, limit, link, obstacles, paths, pause,
-    placement, queues, report, reset, tiering,
+    access, clocks, compression, diagnosis, exposure, group_rebalance, health, history, holds, limit, link, obstacles,
+    paths, pause, placement, queues, report, reset, several, tiering,
 };
 
 /// A question whose answer has one type. The client and the broker both take that type from here.
@@ -68,6 +68,9 @@ questions! {
     /// Carries out the `placement::Order` that is the subject.
     Order = 5,
     Traffic = 6 => report::TrafficReport,
+    /// The subject is a `several::Several`. Returns replies to the first of its subjects, at least one; the caller asks again
+    /// for the rest.
+    Several = 7 => Vec<several::Reply>,
     VoterRacks = 29 => Vec<health::VoterRack>,
     Quorum = 30 => health::QuorumReport,
     BrokerHealth = 31 => health::BrokerHealth,
@@ -78,6 +81,8 @@ questions! {
     Diagnostics = 34 => String,
     Clocks = 35 => clocks::ClockReport,
     Obstacles = 36 => obstacles::Obstacles,
+    /// The subject is the path of a log directory. Takes a few seconds.
+    Compression = 37 => compression::DirSample,
     /// The subject is a `ReplicaRequest`, which names its answer.
     Replicas = 40,
     /// A leader has lost the coordinators. The subject is a list of `[TOPIC_ID, PARTITION, LEADER_EPOCH]`. Returns those that the

@@ -25,6 +25,7 @@ mod consumers;
 mod dead_letters;
 mod outbound;
 mod server;
+mod several;
 mod streams;
 mod table;
 

@@ -26,7 +26,7 @@ fn replace_all(conn: &mut Conn, key: &str, value: &str) -> i16 {
 }
 
 #[track_caller]
-fn assert_audited(server: &Server, words: &[&str]) {
+pub(super) fn assert_audited(server: &Server, words: &[&str]) {
     let log = server.log();
     let mut lines = log.lines().filter(|line| line.contains(" audit: "));
     assert!(lines.any(|line| words.iter().all(|word| line.contains(word))), "{words:?}: {log}");

@@ -199,6 +199,8 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::Node => on_cluster("node"),
         Question::Placement => on_cluster("placement"),
         Question::Order => on_cluster("order"),
+        // The handler guards each subject as a request of its own.
+        Question::Several => Need::EachItem,
         Question::Traffic => on_cluster("traffic"),
         Question::Throughput => on_cluster("traffic"),
         Question::Usage | Question::Copies | Question::RecentArrivals | Question::FirstRecords | Question::Lags => {
@@ -221,7 +223,7 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         }
         Question::Quorum | Question::VoterRacks => on_cluster("quorum"),
         Question::BrokerHealth | Question::MetadataLag | Question::Clocks => on_cluster("health"),
-        Question::Obstacles | Question::Paths => on_cluster("health"),
+        Question::Obstacles | Question::Paths | Question::Compression => on_cluster("health"),
         // Metadata gives every client the same information.
         Question::Identity => Need::EachItem,
         Question::Diagnostics => on_cluster("diagnostics"),

@@ -6,6 +6,7 @@
 
 mod access;
 mod compaction;
+mod compression;
 mod diagnoses;
 mod first_records;
 mod group_rebalance;
@@ -22,6 +23,7 @@ mod recent_arrivals;
 mod replicas;
 mod resets;
 mod schemas;
+mod several;
 mod tier;
 
 use std::collections::BTreeMap;
@@ -57,10 +59,14 @@ use crate::replication::follower_lease;
 use crate::tier::reach;
 
 pub(crate) async fn handle(services: &Services, cx: &RequestContext, request: InspectRequest) -> InspectResponse {
-    let answer = match Question::from_code(request.kind) {
+    response(match Question::from_code(request.kind) {
+        Some(Question::Several) => Box::pin(several::handle(services, cx, &request.subject)).await,
         Some(question) => answer(services, cx, question, request.subject).await,
         None => Err(Refusal::new(ErrorCode::InvalidRequest, format!("nothing is known of kind {}", request.kind))),
-    };
+    })
+}
+
+fn response(answer: Result<Value, Refusal>) -> InspectResponse {
     match answer {
         Ok(document) => InspectResponse { document: document.to_string(), ..InspectResponse::default() },
         Err(Refusal { code, message }) => {
@@ -126,6 +132,7 @@ async fn answer(
             VoterRacks => Box::pin(health::voter_racks(services)).await?,
             BrokerHealth => health::broker(services).await,
             Obstacles => health::obstacles(services, cx),
+            Compression => Box::pin(compression::sample(services, cx, &subject)).await,
             Identity => paths::identity(services),
             Paths => Box::pin(paths::try_all(services)).await,
             MetadataLag => services.metadata_lag(),
@@ -144,6 +151,8 @@ async fn answer(
             LoginOffer => Box::pin(link::login_sharing::take_offer(&services.links, &subject)).await?,
         }
         untyped {
+            // Its subjects come back to this function, so `handle` takes it.
+            Several => Err(INVALID.into()),
             WantedSpace => Box::pin(holds::make_space(services, &subject)).await,
             Order => placement::carry_out(services, &subject).await.map(|()| json!({})),
             Replicas => replicas::handle(services, &subject).await,
