@@ -7,10 +7,12 @@
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use thalweg_inspect::TypedQuestion;
+use thalweg_inspect::several::{Reply, SUBJECT_COUNT_MAX, Several};
+use thalweg_inspect::{Question, TypedQuestion};
+use thalweg_model::limits::STRING_BYTES_MAX;
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::codec::Request;
-use thalweg_wire::messages::InspectResponse;
+use thalweg_wire::messages::{InspectRequest, InspectResponse};
 
 use crate::client::Lane;
 pub use crate::net::{Connection, ConnectionConfig};
@@ -50,6 +52,93 @@ impl Admin {
         self.client().retrying(|| self.inspect_any::<Q>(group_id, &what)).await
     }
 
+    /// As [`Admin::inspect_group`] for each id, in few requests. The results end early if none has come for `patience`.
+    pub async fn inspect_groups<Q: TypedQuestion>(&self, ids: &[String], patience: Duration) -> Vec<Result<Q::Answer>> {
+        let mut results = Vec::new();
+        while results.len() < ids.len() {
+            let left = &ids[results.len()..];
+            let read = |(response, id): (InspectResponse, &String)| {
+                document::<Q::Answer>(NodeId::NONE, response, &format!("group {id}"))
+            };
+            let ask = || async {
+                let responses = self.inspect_first(None, Q::QUESTION, left).await?;
+                let mut some = Vec::new();
+                for result in responses.into_iter().zip(left).map(read) {
+                    match result {
+                        Err(error) if error.is_retriable() && some.is_empty() => return Err(error),
+                        Err(error) if error.is_retriable() => break,
+                        result => some.push(result),
+                    }
+                }
+                Ok(some)
+            };
+            match tokio::time::timeout(patience, self.client().retrying(ask)).await {
+                Ok(Ok(some)) => results.extend(some),
+                Ok(Err(error)) => results.resize_with(ids.len(), || Err(error.clone())),
+                Err(_) => break,
+            }
+        }
+        results
+    }
+
+    /// Asks one broker about each subject, in few requests. Once a request fails, the remaining subjects have its error.
+    pub async fn inspect_each<T: DeserializeOwned>(
+        &self,
+        node: NodeId,
+        question: Question,
+        subjects: &[String],
+        what: &str,
+    ) -> Vec<Result<T>> {
+        let mut results = Vec::new();
+        while results.len() < subjects.len() {
+            match self.inspect_first(Some(node), question, &subjects[results.len()..]).await {
+                Ok(some) => results.extend(some.into_iter().map(|response| document(node, response, what))),
+                Err(error) => results.resize_with(subjects.len(), || Err(error.clone())),
+            }
+        }
+        results
+    }
+
+    /// The responses of `node`, or of any broker, to the first subjects: at least one, unless there is none.
+    pub async fn inspect_first(
+        &self,
+        node: Option<NodeId>,
+        question: Question,
+        subjects: &[String],
+    ) -> Result<Vec<InspectResponse>> {
+        let Some(first) = subjects.first() else { return Ok(Vec::new()) };
+        let mut bytes = 0;
+        let fitting = subjects.iter().take(SUBJECT_COUNT_MAX).take_while(|subject| {
+            bytes += serde_json::json!(subject).to_string().len() + 1;
+            bytes <= SUBJECTS_BYTES_MAX
+        });
+        let several = Several { kind: question.code(), subjects: fitting.cloned().collect() };
+        if several.subjects.len() > 1 {
+            let response = self.send(node, Question::Several.about(serde_json::json!(several).to_string())).await?;
+            // Brokers before 0.8.0 take one subject at a time.
+            if response.error_code != ErrorCode::InvalidRequest.code() {
+                let replies: Vec<Reply> = document(node.unwrap_or(NodeId::NONE), response, "a broker")?;
+                let response = |Reply { error_code, error_message, document }| InspectResponse {
+                    error_code,
+                    error_message,
+                    document,
+                    ..InspectResponse::default()
+                };
+                if (1..=several.subjects.len()).contains(&replies.len()) {
+                    return Ok(replies.into_iter().map(response).collect());
+                }
+            }
+        }
+        Ok(vec![self.send(node, question.about(first)).await?])
+    }
+
+    async fn send(&self, node: Option<NodeId>, request: InspectRequest) -> Result<InspectResponse> {
+        match node {
+            Some(node) => self.client().call_broker(node, &request).await,
+            None => self.client().call_any(&request).await,
+        }
+    }
+
     /// As [`Admin::inspect`], but `None` from a broker that does not know the question. It may take `extra` time to answer.
     pub async fn optional_report<Q: TypedQuestion>(
         &self,
@@ -76,3 +165,6 @@ pub fn document<T: DeserializeOwned>(node: NodeId, response: InspectResponse, wh
         detail: error.to_string(),
     })
 }
+
+/// As JSON. The rest of a string's limit is for the document around them.
+const SUBJECTS_BYTES_MAX: usize = STRING_BYTES_MAX - 64;

@@ -22,13 +22,32 @@ impl Admin {
         self.call_cleaner(node, &CompactionRequest::Status { topic: topic.to_owned() }).await
     }
 
+    /// As [`Admin::compaction_status`] for each topic, in few requests.
+    pub async fn compaction_statuses(&self, node: NodeId, topics: &[&str]) -> Vec<Result<Vec<ReplicaCompaction>>> {
+        let status = |topic: &&str| json!(CompactionRequest::Status { topic: (*topic).to_owned() }).to_string();
+        let subjects = Vec::from_iter(topics.iter().map(status));
+        self.inspect_each(node, Question::Compaction, &subjects, &format!("broker {node}")).await
+    }
+
     /// Has a broker compact its replicas up to the given offsets. [`Admin::compaction_status`] shows when it has finished.
     ///
     /// # Errors
     /// As [`Admin::compaction_status`]; the topic is not compacted; the cleaner is off.
     pub async fn start_compaction(&self, node: NodeId, topic: &str, ends: &[(PartitionIndex, Offset)]) -> Result<()> {
-        let partitions = ends.iter().map(|(index, end)| (index.0, end.0)).collect();
-        self.call_cleaner(node, &CompactionRequest::Compact { topic: topic.to_owned(), partitions }).await
+        self.start_compactions(node, &[(topic, ends.to_vec())]).await.remove(0)
+    }
+
+    /// As [`Admin::start_compaction`] for each topic, in few requests.
+    pub async fn start_compactions(
+        &self,
+        node: NodeId,
+        topics: &[(&str, Vec<(PartitionIndex, Offset)>)],
+    ) -> Vec<Result<()>> {
+        let subjects = Vec::from_iter(topics.iter().map(|(topic, ends)| {
+            let partitions = ends.iter().map(|(index, end)| (index.0, end.0)).collect();
+            json!(CompactionRequest::Compact { topic: (*topic).to_owned(), partitions }).to_string()
+        }));
+        self.inspect_each(node, Question::Compaction, &subjects, &format!("broker {node}")).await
     }
 
     /// Summarizes the last committed value of each key in `offsets`. Waits while the broker reads them all.

@@ -15,7 +15,7 @@ use crate::error::Result;
 /// A result for each group that was asked for.
 pub type ByGroup<T> = BTreeMap<String, Result<T>>;
 
-/// A request that names groups and changes nothing.
+/// A request that names groups or transactional ids, and that may be repeated.
 pub(super) struct GroupsCall<R: Request, T> {
     pub(super) api: &'static str,
     pub(super) version_max: i16,
@@ -26,14 +26,23 @@ pub(super) struct GroupsCall<R: Request, T> {
 }
 
 impl Admin {
-    /// The groups of a coordinator that is not found or does not respond are tried again until the request timeout.
     pub(super) async fn call_coordinators<R: Request, T>(&self, ids: &[String], call: &GroupsCall<R, T>) -> ByGroup<T> {
+        self.call_coordinators_of(CoordinatorKind::Group, ids, call).await
+    }
+
+    /// The ids of a coordinator that is not found or does not respond are tried again until the request timeout.
+    pub(super) async fn call_coordinators_of<R: Request, T>(
+        &self,
+        kind: CoordinatorKind,
+        ids: &[String],
+        call: &GroupsCall<R, T>,
+    ) -> ByGroup<T> {
         let (deadline, mut backoff) = (Instant::now() + self.timeout(), self.client.backoff());
         let (mut left, mut results): (BTreeSet<String>, _) = (ids.iter().cloned().collect_tree(), ByGroup::new());
         while !left.is_empty() {
             let (mut by_node, mut failed) = (BTreeMap::<NodeId, Vec<String>>::new(), Vec::new());
             let asked = Vec::from_iter(std::mem::take(&mut left));
-            for (id, node) in self.client.locate_coordinators(CoordinatorKind::Group, &asked).await {
+            for (id, node) in self.client.locate_coordinators(kind, &asked).await {
                 match node {
                     Ok(node) => by_node.entry(node).or_default().push(id),
                     Err(error) => failed.push((id, error)),

@@ -9,7 +9,7 @@ use thalweg_wire::messages::leave_group::MemberIdentity;
 use thalweg_wire::messages::{LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest, OffsetCommitResponse};
 
 use super::Admin;
-use super::groups::GroupMember;
+use super::groups::{GroupDescription, GroupMember};
 use crate::client::Lane;
 use crate::consumer::commit_topics;
 use crate::error::{ClientError, Result};
@@ -57,10 +57,29 @@ impl Admin {
     /// # Errors
     /// As there.
     pub async fn seek_group(&self, group_id: &str, offsets: &[(&TopicPartition, Offset, &str)]) -> Result<()> {
-        let request = commit_request(group_id, offsets.iter().copied());
-        let request = OffsetCommitRequest { generation_id_or_member_epoch: SEEK_GENERATION, ..request };
+        let request = seek_request(group_id, offsets);
         let (_, answer) = self.call_coordinator(group_id, &request, COMMIT_VERSION_WITH_NAMES).await?;
         check_commit(group_id, &answer)
+    }
+
+    /// As [`Admin::seek_group`], in one request while the group's coordinator stays the same.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn seek_described_group(
+        &self,
+        group: &GroupDescription,
+        offsets: &[(&TopicPartition, Offset, &str)],
+    ) -> Result<()> {
+        let (id, request) = (&group.group_id, seek_request(&group.group_id, offsets));
+        let commit = async {
+            let connection = self.client.connection(group.coordinator, Lane::Control).await?;
+            check_commit(id, &connection.call_at_most(&request, COMMIT_VERSION_WITH_NAMES, Duration::ZERO).await?)
+        };
+        match commit.await {
+            Err(error) if error.is_retriable() => self.seek_group(id, offsets).await,
+            result => result,
+        }
     }
 
     /// As [`Admin::commit_group_offsets_live`], with the application's text beside each offset.
@@ -150,6 +169,11 @@ fn check_leave(group_id: &str, answer: LeaveGroupResponse) -> Result<usize> {
 fn is_members_fault(error: &ClientError) -> bool {
     let codes = [ErrorCode::UnknownMemberId, ErrorCode::IllegalGeneration, ErrorCode::RebalanceInProgress];
     error.code().is_some_and(|code| codes.contains(&code)) || error.is_retriable()
+}
+
+fn seek_request(group_id: &str, offsets: &[(&TopicPartition, Offset, &str)]) -> OffsetCommitRequest {
+    let request = commit_request(group_id, offsets.iter().copied());
+    OffsetCommitRequest { generation_id_or_member_epoch: SEEK_GENERATION, ..request }
 }
 
 fn commit_request<'a>(

@@ -13,8 +13,8 @@ use thalweg_wire::messages::{
     DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest, OffsetDeleteRequest, OffsetFetchRequest,
 };
 
+use super::Admin;
 use super::coordinators::{ByGroup, GroupsCall, only};
-use super::{Admin, missing};
 use crate::client::Lane;
 use crate::consumer::protocol::{Assignment, Subscription, TopicPartitions};
 use crate::consumer::{CommittedOffset, committed_of};
@@ -176,10 +176,24 @@ impl Admin {
     /// # Errors
     /// It has members, or does not exist.
     pub async fn delete_group(&self, group_id: &str) -> Result<()> {
-        let request = DeleteGroupsRequest { groups_names: vec![group_id.to_owned()] };
-        let (_, answer) = self.call_coordinator(group_id, &request, i16::MAX).await?;
-        let result = answer.results.into_iter().next().ok_or_else(|| missing("DeleteGroups", group_id))?;
-        ClientError::check(result.error_code, || format!("group {group_id}"), result.error_message)
+        only(self.delete_groups(&[group_id.to_owned()]).await)
+    }
+
+    /// As [`Admin::delete_group`] for each id. The groups of a coordinator share their requests.
+    pub async fn delete_groups(&self, ids: &[String]) -> ByGroup<()> {
+        let call = GroupsCall {
+            api: "DeleteGroups",
+            version_max: i16::MAX,
+            request: |ids| DeleteGroupsRequest { groups_names: ids.to_vec() },
+            results: |_, _, response| {
+                let results = response.results.into_iter().map(|one| {
+                    let subject = || format!("group {}", one.group_id);
+                    (one.group_id.clone(), ClientError::check(one.error_code, subject, one.error_message.clone()))
+                });
+                results.collect()
+            },
+        };
+        self.call_coordinators(ids, &call).await
     }
 
     /// Removes a group's offsets of some partitions.

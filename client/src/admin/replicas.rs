@@ -1,7 +1,9 @@
 //! The integrity of replicas. Thalweg only.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
+use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use thalweg_inspect::Question;
@@ -43,6 +45,14 @@ impl Admin {
         .await
     }
 
+    /// As [`Admin::replica_extent`] for each replica, without a survey. The replicas of a broker share their requests.
+    pub async fn extents_of_replicas(&self, replicas: &[(NodeId, &TopicPartition)]) -> Vec<Result<ReplicaExtent>> {
+        let requests = replicas.iter().map(|(node, tp)| {
+            (*node, ReplicaRequest::Extent { topic: tp.topic.to_string(), partition: tp.partition.0, survey: false })
+        });
+        self.call_replicas(requests.collect()).await
+    }
+
     /// Verifies the first batches of `offsets`. Equal replicas give equal results.
     ///
     /// # Errors
@@ -58,18 +68,49 @@ impl Admin {
             .await
     }
 
+    /// As [`Admin::verify_replica`] for each replica. The replicas of a broker share their requests.
+    pub async fn verify_replicas(
+        &self,
+        replicas: &[(NodeId, &TopicPartition, Range<Offset>)],
+    ) -> Vec<Result<ReplicaChecksum>> {
+        let requests = replicas.iter().map(|(node, tp, offsets)| {
+            let (topic, partition) = (tp.topic.to_string(), tp.partition.0);
+            (*node, ReplicaRequest::Verify { topic, partition, from: offsets.start.0, to: offsets.end.0 })
+        });
+        self.call_replicas(requests.collect()).await
+    }
+
     /// The producer state of a replica.
     ///
     /// # Errors
     /// As [`Admin::replica_extent`]; error 42 from releases up to 0.2.0.
     pub async fn replica_producers(&self, node: NodeId, tp: &TopicPartition) -> Result<ReplicaProducers> {
-        let request =
-            |after| ReplicaRequest::Producers { topic: tp.topic.to_string(), partition: tp.partition.0, after };
-        let mut all: ReplicaProducers = self.call_replica(node, request(-1)).await?;
+        self.producers_of_replicas(&[(node, tp)]).await.remove(0)
+    }
+
+    /// As [`Admin::replica_producers`] for each replica. The replicas of a broker share their requests.
+    pub async fn producers_of_replicas(&self, replicas: &[(NodeId, &TopicPartition)]) -> Vec<Result<ReplicaProducers>> {
+        let requests = Vec::from_iter(replicas.iter().map(|(node, tp)| (*node, producers_request(tp, -1))));
+        let mut results = Vec::new();
+        for ((node, tp), first) in replicas.iter().zip(self.call_replicas(requests).await) {
+            results.push(match first {
+                Ok(page) => self.with_further_producers(*node, tp, page).await,
+                Err(error) => Err(error),
+            });
+        }
+        results
+    }
+
+    async fn with_further_producers(
+        &self,
+        node: NodeId,
+        tp: &TopicPartition,
+        mut all: ReplicaProducers,
+    ) -> Result<ReplicaProducers> {
         let mut asked_after = -1;
         while let Some(after) = all.producers.last().map(|last| last.id).filter(|id| all.has_more && *id > asked_after)
         {
-            all.append(self.call_replica(node, request(after)).await?);
+            all.append(self.call_replica(node, producers_request(tp, after)).await?);
             asked_after = after;
         }
         Ok(all)
@@ -97,4 +138,24 @@ impl Admin {
         let response = self.client.call_node(node, Lane::Control, &request, std::time::Duration::ZERO).await?;
         crate::raw::document(node, response, &format!("broker {node}"))
     }
+
+    /// A result for each request, in their order. The brokers work at the same time.
+    async fn call_replicas<T: DeserializeOwned>(&self, requests: Vec<(NodeId, ReplicaRequest)>) -> Vec<Result<T>> {
+        let mut by_node = BTreeMap::<NodeId, (String, Vec<String>)>::new();
+        for (node, request) in &requests {
+            let (_, subjects) = by_node.entry(*node).or_insert_with(|| (format!("broker {node}"), Vec::new()));
+            subjects.push(json!(request).to_string());
+        }
+        let mut calls = Vec::new();
+        for (node, (what, subjects)) in &by_node {
+            calls.push(self.inspect_each::<T>(*node, Question::Replicas, subjects, what));
+        }
+        let answers = join_all(calls).await;
+        let mut answers = BTreeMap::from_iter(by_node.keys().zip(answers.into_iter().map(Vec::into_iter)));
+        requests.iter().filter_map(|(node, _)| answers.get_mut(node)?.next()).collect()
+    }
+}
+
+fn producers_request(tp: &TopicPartition, after: i64) -> ReplicaRequest {
+    ReplicaRequest::Producers { topic: tp.topic.to_string(), partition: tp.partition.0, after }
 }

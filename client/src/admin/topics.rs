@@ -76,9 +76,23 @@ impl Admin {
         topic: &TopicInfo,
         isolation: Isolation,
     ) -> Result<BTreeMap<TopicPartition, std::ops::Range<Offset>>> {
+        self.ends_of_topics(std::slice::from_ref(topic), isolation).await
+    }
+
+    /// As [`Admin::topic_ends`] for several topics, which share their requests.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn ends_of_topics(
+        &self,
+        topics: &[TopicInfo],
+        isolation: Isolation,
+    ) -> Result<BTreeMap<TopicPartition, std::ops::Range<Offset>>> {
         let mut partitions = Vec::new();
-        for partition in &topic.partitions {
-            partitions.push(topic_partition(&topic.name, partition.index)?);
+        for topic in topics {
+            for partition in &topic.partitions {
+                partitions.push(topic_partition(&topic.name, partition.index)?);
+            }
         }
         let ask = |spec| partitions.iter().map(|tp| (tp.clone(), spec)).collect();
         let starts = ask(OffsetSpec::Earliest);

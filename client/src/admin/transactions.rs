@@ -5,12 +5,14 @@ use std::time::{Duration, Instant};
 
 use thalweg_model::{ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, Timestamp, TopicPartition};
 use thalweg_wire::messages::describe_producers::TopicRequest;
+use thalweg_wire::messages::describe_transactions::TransactionState;
 use thalweg_wire::messages::{
     DescribeProducersRequest, DescribeTransactionsRequest, EndTxnRequest, ListTransactionsRequest,
 };
 
-use super::{Admin, missing};
-use crate::client::{CoordinatorKey, Lane};
+use super::Admin;
+use super::coordinators::{GroupsCall, only};
+use crate::client::{CoordinatorKind, Lane};
 use crate::consumer::topic_partition;
 use crate::error::{ClientError, Result};
 use crate::producer::{ProducerConfig, TransactionConfig, TransactionalProducer};
@@ -88,30 +90,31 @@ impl Admin {
     /// # Errors
     /// [`ErrorCode::TransactionalIdNotFound`] for an unknown id.
     pub async fn describe_transaction(&self, transactional_id: &str) -> Result<TransactionDescription> {
-        let key = CoordinatorKey::Transaction(transactional_id.to_owned());
-        let request = DescribeTransactionsRequest { transactional_ids: vec![transactional_id.to_owned()] };
-        let describe = || async {
-            let coordinator = self.client.find_coordinator(&key).await?;
-            let mut response = self.client.call_node(coordinator, Lane::Control, &request, Duration::ZERO).await?;
-            let entry =
-                response.transaction_states.pop().ok_or_else(|| missing("DescribeTransactions", transactional_id))?;
-            ClientError::check(entry.error_code, || format!("transactional id {transactional_id}"), None)?;
-            let partitions = entry
-                .topics
-                .iter()
-                .flat_map(|topic| topic.partitions.iter().map(|partition| topic_partition(&topic.topic, *partition)));
-            Ok(TransactionDescription {
-                partitions: partitions.collect::<Result<_>>()?,
-                transactional_id: entry.transactional_id,
-                state: entry.transaction_state,
-                producer_id: ProducerId(entry.producer_id),
-                producer_epoch: ProducerEpoch(entry.producer_epoch),
-                timeout: Duration::from_millis(u64::try_from(entry.transaction_timeout_ms).unwrap_or(0)),
-                start_time: Some(Timestamp(entry.transaction_start_time_ms)).filter(|time| time.0 >= 0),
-                coordinator,
-            })
+        only(self.describe_transactions(&[transactional_id.to_owned()]).await)
+    }
+
+    /// As [`Admin::describe_transaction`] for each id. The ids of a coordinator share their requests.
+    pub async fn describe_transactions(&self, ids: &[String]) -> BTreeMap<String, Result<TransactionDescription>> {
+        let call = GroupsCall {
+            api: "DescribeTransactions",
+            version_max: i16::MAX,
+            request: |ids| DescribeTransactionsRequest { transactional_ids: ids.to_vec() },
+            results: |node, _, response| {
+                let entries = response.transaction_states.into_iter();
+                entries.map(|entry| (entry.transactional_id.clone(), describe(entry, node))).collect()
+            },
         };
-        self.client.retrying(describe).await
+        let (deadline, mut backoff) = (Instant::now() + self.timeout(), self.client.backoff());
+        let mut results = self.call_coordinators_of(CoordinatorKind::Transaction, ids, &call).await;
+        loop {
+            let failed = results.iter().filter(|(_, result)| result.as_ref().is_err_and(ClientError::is_retriable));
+            let again = Vec::from_iter(failed.map(|(id, _)| id.clone()));
+            if again.is_empty() || Instant::now() >= deadline {
+                return results;
+            }
+            tokio::time::sleep(backoff.next(rand::random())).await;
+            results.extend(self.call_coordinators_of(CoordinatorKind::Transaction, &again, &call).await);
+        }
     }
 
     /// Aborts a described transaction and fences its producer. Returns `false`, with nothing changed, if that transaction
@@ -191,4 +194,22 @@ impl Admin {
         }
         Ok(found)
     }
+}
+
+fn describe(entry: TransactionState, coordinator: NodeId) -> Result<TransactionDescription> {
+    ClientError::check(entry.error_code, || format!("transactional id {}", entry.transactional_id), None)?;
+    let partitions = entry
+        .topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|partition| topic_partition(&topic.topic, *partition)));
+    Ok(TransactionDescription {
+        partitions: partitions.collect::<Result<_>>()?,
+        transactional_id: entry.transactional_id,
+        state: entry.transaction_state,
+        producer_id: ProducerId(entry.producer_id),
+        producer_epoch: ProducerEpoch(entry.producer_epoch),
+        timeout: Duration::from_millis(u64::try_from(entry.transaction_timeout_ms).unwrap_or(0)),
+        start_time: Some(Timestamp(entry.transaction_start_time_ms)).filter(|time| time.0 >= 0),
+        coordinator,
+    })
 }

@@ -98,6 +98,11 @@ impl RecordSet {
         self.from
     }
 
+    /// The size of its batches as they were fetched.
+    pub fn size_bytes(&self) -> usize {
+        self.data.len()
+    }
+
     /// The leader epoch of the set's last batch that begins below `end`.
     pub fn leader_epoch_below(&self, end: Offset) -> Option<LeaderEpoch> {
         let headers = Batches::new(&self.data).map_while(std::result::Result::ok).map(|(header, _)| header);

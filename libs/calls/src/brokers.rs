@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use thalweg_client::raw::{Connection, document};
 use thalweg_client::{Admin, ClientError, Result};
+use thalweg_inspect::compression::DirSample;
 use thalweg_inspect::health::VoterRack;
 use thalweg_inspect::history::{FirstRecord, Position, TopicUsage};
 use thalweg_inspect::holds::GroupHold;
@@ -29,6 +30,14 @@ pub async fn voter_racks(admin: &Admin, node: NodeId) -> Result<Option<Vec<Voter
 /// The broker does not respond.
 pub async fn obstacles(admin: &Admin, node: NodeId) -> Result<Option<Obstacles>> {
     admin.optional_report::<typed::Obstacles>(node, "", Duration::ZERO).await
+}
+
+/// What compression would save of the batches that a log directory is storing. Takes a few seconds.
+///
+/// # Errors
+/// The broker does not respond.
+pub async fn compression_sample(admin: &Admin, node: NodeId, dir: &str) -> Result<Option<DirSample>> {
+    admin.optional_report::<typed::Compression>(node, dir, SURVEY_TIME_MAX).await
 }
 
 /// Has a broker try to reach every other. Takes a few seconds if a path is cut.
@@ -126,5 +135,5 @@ pub async fn confirmed_placement(
     admin.retrying(|| admin.inspect_any::<typed::Placement>("current", "a broker")).await
 }
 
-/// How long a broker may wait for the other nodes.
+/// How long a broker may wait for the other nodes, or watch a disk.
 const SURVEY_TIME_MAX: Duration = Duration::from_secs(8);

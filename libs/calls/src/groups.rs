@@ -5,7 +5,7 @@ use thalweg_inspect::diagnosis::Diagnoses;
 use thalweg_inspect::pause::{PauseOrder, PauseOutcome, PauseStatus};
 use thalweg_inspect::queues::{Retried, RetryOrder};
 use thalweg_inspect::reset::LastReset;
-use thalweg_inspect::typed;
+use thalweg_inspect::{Question, typed};
 use thalweg_model::NodeId;
 
 /// The diagnosis and timeline of one group, or the diagnoses of all that the user may describe. A share group has one only while it is paused.
@@ -42,11 +42,10 @@ pub async fn last_group_reset(admin: &Admin, group_id: &str) -> Result<Option<La
     admin.inspect_group::<typed::LastReset>(group_id).await
 }
 
-/// Has `leader` retry or discard failed records of a share group.
-///
-/// # Errors
-/// The caller lacks Read on the group or the topic; error 42 from an older broker.
-pub async fn retry_failed(admin: &Admin, leader: NodeId, order: &RetryOrder) -> Result<Vec<Retried>> {
-    let (subject, what) = (serde_json::json!(order).to_string(), format!("group {}", order.group));
-    admin.inspect::<typed::RetryFailed>(leader, &subject, what).await
+/// Has `leader` retry or discard failed records of a share group. An order fails if the caller lacks Read on the group or the
+/// topic, and with error 42 on an older broker.
+pub async fn retry_failed(admin: &Admin, leader: NodeId, orders: &[RetryOrder]) -> Vec<Result<Vec<Retried>>> {
+    let subjects = Vec::from_iter(orders.iter().map(|order| serde_json::json!(order).to_string()));
+    let what = format!("group {}", orders.first().map_or("", |order| order.group.as_str()));
+    admin.inspect_each(leader, Question::RetryFailed, &subjects, &what).await
 }

@@ -11,7 +11,7 @@ use thalweg_schema_registry::client::Error as RegistryError;
 use crate::commands::Commands;
 
 /// A message for people and a kind for programs.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Failure {
     kind: FailureKind,
     error_code: Option<ErrorCode>,

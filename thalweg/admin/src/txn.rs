@@ -1,6 +1,6 @@
 //! Transactions, and the partitions that they keep open.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use serde::Serialize;
@@ -27,11 +27,28 @@ impl TransactionDetails {
         id: &str,
         commands: &Commands,
     ) -> Result<TransactionDetails, Failure> {
-        let transaction = find(admin, id, commands).await?;
-        let open = open_in(admin, cluster, |tp| transaction.partitions.contains(tp)).await;
-        let own = open.into_iter().filter(|open| open.producer_id == transaction.producer_id);
-        let first_offsets = own.map(|open| (open.tp, open.first_offset.0)).collect();
-        Ok(TransactionDetails { transaction, first_offsets })
+        Ok(TransactionDetails::fetch_each(admin, cluster, &[id.to_owned()], commands).await?.remove(0))
+    }
+
+    /// In the order of the ids, which share their requests.
+    pub async fn fetch_each(
+        admin: &Admin,
+        cluster: &Metadata,
+        ids: &[String],
+        commands: &Commands,
+    ) -> Result<Vec<TransactionDetails>, Failure> {
+        let described = admin.describe_transactions(ids).await;
+        let found = ids.iter().map(|id| explain(described[id].clone(), id, commands));
+        let transactions = found.collect::<Result<Vec<_>, _>>()?;
+        let partitions = BTreeSet::from_iter(transactions.iter().flat_map(|one| &one.partitions));
+        let open = open_in(admin, cluster, |tp| partitions.contains(tp)).await;
+        let open = BTreeMap::from_iter(open.iter().map(|one| ((one.producer_id, &one.tp), one.first_offset.0)));
+        let details = |transaction: TransactionDescription| {
+            let first = |tp: &TopicPartition| Some((tp.clone(), *open.get(&(transaction.producer_id, tp))?));
+            let first_offsets = transaction.partitions.iter().filter_map(first).collect();
+            TransactionDetails { transaction, first_offsets }
+        };
+        Ok(transactions.into_iter().map(details).collect())
     }
 
     pub fn view(&self) -> TransactionView<'_> {
@@ -76,7 +93,15 @@ pub struct PartitionView<'a> {
 }
 
 pub async fn find(admin: &Admin, id: &str, commands: &Commands) -> Result<TransactionDescription, Failure> {
-    match admin.describe_transaction(id).await {
+    explain(admin.describe_transaction(id).await, id, commands)
+}
+
+fn explain(
+    described: Result<TransactionDescription, ClientError>,
+    id: &str,
+    commands: &Commands,
+) -> Result<TransactionDescription, Failure> {
+    match described {
         Err(ClientError::Broker { code: ErrorCode::TransactionalIdNotFound, .. }) => Err(Failure::not_found(format!(
             "transactional id {} does not exist; see {}",
             shell_word(id),

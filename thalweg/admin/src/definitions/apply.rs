@@ -211,21 +211,12 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// The cluster takes one limit in a request.
 async fn change_limits(admin: &Admin, batch: &Batch<'_>) -> Vec<Result<(), Failure>> {
-    let mut results = Vec::new();
-    for (step, name) in batch.steps.iter().zip(batch.names()) {
-        let order = if let Step::SetLimit { after, .. } = step {
-            LimitOrder::Set(after.clone())
-        } else {
-            LimitOrder::Delete(name)
-        };
-        results.push(thalweg_calls::change_limit(admin, &order).await);
-        if results.last().is_some_and(Result::is_err) {
-            break;
-        }
-    }
-    failures(results)
+    let orders = batch.steps.iter().zip(batch.names()).map(|(step, name)| match step {
+        Step::SetLimit { after, .. } => LimitOrder::Set(after.clone()),
+        _ => LimitOrder::Delete(name),
+    });
+    failures(thalweg_calls::change_limits(admin, &Vec::from_iter(orders)).await)
 }
 
 /// No request follows one that failed, because the order of the ACLs keeps each state between them harmless.

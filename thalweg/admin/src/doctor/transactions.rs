@@ -1,12 +1,13 @@
 //! Transactions that block `read_committed` consumers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_client::admin::{Admin, OpenTransaction, TransactionDescription};
 use thalweg_client::{ClientError, Metadata};
 use thalweg_common::text::shell_word;
 use thalweg_common::time;
 use thalweg_model::ProducerId;
+use thalweg_model::collect::CollectTree;
 
 use super::findings::{Finding, Level};
 use crate::commands::Commands;
@@ -61,9 +62,12 @@ async fn of_transactions(
     }
     let mut found = Vec::new();
     let mut unknown = Vec::new();
-    for listing in admin.transactions().await? {
-        let Some(open) = by_producer.remove(&listing.producer_id) else { continue };
-        let transaction = admin.describe_transaction(&listing.transactional_id).await?;
+    let listings = admin.transactions().await?.into_iter();
+    let blocking: BTreeMap<String, Vec<OpenTransaction>> =
+        listings.filter_map(|one| Some((one.transactional_id, by_producer.remove(&one.producer_id)?))).collect_tree();
+    let described = admin.describe_transactions(&Vec::from_iter(blocking.keys().cloned())).await;
+    for (open, transaction) in blocking.into_values().zip(described.into_values()) {
+        let transaction = transaction?;
         let (own, other): (Vec<_>, Vec<_>) =
             open.into_iter().partition(|open| transaction.partitions.contains(&open.tp));
         found.extend(of_transaction(&transaction, &own, commands));
@@ -71,8 +75,10 @@ async fn of_transactions(
     }
     unknown.extend(by_producer.into_values().flatten());
     // Most of these have ended between our requests.
-    let still_open = open_in(admin, cluster, |tp| unknown.iter().any(|open| open.tp == *tp)).await;
-    unknown.retain(|open| still_open.contains(open));
+    let partitions = BTreeSet::from_iter(unknown.iter().map(|open| &open.tp));
+    let still_open = open_in(admin, cluster, |tp| partitions.contains(tp)).await;
+    let still_open = BTreeSet::from_iter(still_open.iter().map(|open| (&open.tp, open.first_offset)));
+    unknown = unknown.iter().filter(|open| still_open.contains(&(&open.tp, open.first_offset))).cloned().collect();
     if !unknown.is_empty() {
         found.push(Finding::warning(
             ABOUT,

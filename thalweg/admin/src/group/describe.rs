@@ -1,22 +1,22 @@
 //! A group's members, offsets and lag.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::Serialize;
+use thalweg_client::Client;
 use thalweg_client::admin::{
-    Admin, GroupDescription, GroupDetails, GroupKind, GroupMember, MemberDetails, StreamsDetails, StreamsMember,
+    GroupDescription, GroupDetails, GroupKind, GroupMember, MemberDetails, StreamsDetails, StreamsMember,
 };
-use thalweg_client::consumer::{CommittedOffset, topic_partition};
-use thalweg_client::{Client, ClientError};
+use thalweg_client::consumer::CommittedOffset;
 use thalweg_inspect::pause::{Holder, Pause, PauseStatus};
 use thalweg_model::TopicPartition;
 use thalweg_model::group::Condition;
 
-use super::diagnosis::{self, DiagnosisView};
+use super::diagnosis::DiagnosisView;
 use super::lag::{self, Commits, Lag};
-use super::pause;
 use super::progress::Progress;
 use super::queues::{CountsView, QueueView, Queues};
+use super::stored::Stored;
 use crate::commands::Commands;
 use crate::failure::Failure;
 use crate::gaps::Gaps;
@@ -51,32 +51,37 @@ impl GroupStatus {
         commands: &Commands,
         gaps: &mut Gaps,
     ) -> Result<GroupStatus, Failure> {
-        let admin = client.admin();
-        let described = admin.group_details(group_id).await?;
+        GroupStatus::fetch_each(client, &[group_id.to_owned()], commands, gaps).await?.remove(0)
+    }
+
+    /// A result for each id, in their order. The groups share their requests.
+    pub async fn fetch_each(
+        client: &Client,
+        ids: &[String],
+        commands: &Commands,
+        gaps: &mut Gaps,
+    ) -> Result<Vec<Result<GroupStatus, Failure>>, Failure> {
+        let mut all = Stored::read_each(&client.admin(), ids).await;
+        let mut logs = Vec::new();
+        for stored in all.iter_mut().flatten() {
+            let partitions = stored.partitions()?;
+            logs.push((&mut stored.progress, partitions));
+        }
+        if !logs.is_empty() {
+            Progress::read_logs(client, logs, gaps).await?;
+        }
+        Ok(all.into_iter().map(|stored| Ok(GroupStatus::of(stored?, commands))).collect())
+    }
+
+    fn of(stored: Stored, commands: &Commands) -> GroupStatus {
+        let Stored { described, pause_status, readers, diagnoses: found, progress, commits } = stored;
         let type_name = described.type_name();
         let GroupDetails { description: mut group, kind, group_epoch, members: details, streams, .. } = described;
-        let pause_status = pause::status(&admin, group_id).await?;
         if let Some(assignor) = pause_status.as_ref().and_then(|status| status.assignor.clone()) {
             group.protocol = assignor;
         }
-        let mut readers = BTreeMap::new();
-        for (i, member) in group.members.iter().enumerate().filter(|_| kind != GroupKind::Share) {
-            for (topic, partitions) in member.assignment.iter().flatten() {
-                for partition in partitions {
-                    readers.insert(topic_partition(topic, *partition)?, i);
-                }
-            }
-        }
-        let found = diagnosis::fetch(&admin, Some(group_id)).await?;
-        let diagnosis = found.iter().flat_map(|found| &found.groups).find(|one| one.group == group_id);
-        let mut partitions = BTreeSet::from_iter(readers.keys().cloned());
-        for (topic, count) in found.iter().flat_map(|found| &found.subscribed_topics) {
-            for partition in 0..i32::try_from(*count).unwrap_or(0).min(PARTITIONS_MAX) {
-                partitions.insert(topic_partition(topic, partition)?);
-            }
-        }
-        let Progress { committed, mut lags, queues } =
-            Progress::measure(client, group_id, kind, partitions, gaps).await?;
+        let diagnosis = found.iter().flat_map(|found| &found.groups).find(|one| one.group == group.group_id);
+        let Progress { committed, mut lags, queues } = progress;
         // Without a position, only a member that will commit has something to catch up with.
         let never_commits = diagnosis.is_some_and(|one| one.condition == Condition::NeverCommits.name());
         for (tp, lag) in lags.iter_mut().filter(|_| kind != GroupKind::Share) {
@@ -84,11 +89,10 @@ impl GroupStatus {
                 *lag = Lag { records: None, ms: None, is_from_log_start: false, ..*lag };
             }
         }
-        let commits = if kind == GroupKind::Share { None } else { commits(&admin, group_id).await? };
         let has_loads = kind != GroupKind::Share && diagnosis.is_some_and(|one| one.member_count.is_some());
         let diagnosis = diagnosis.map(|one| DiagnosisView::of(one, commands));
         let loads = found.map(|found| found.loads).filter(|_| has_loads);
-        Ok(GroupStatus {
+        GroupStatus {
             group,
             kind,
             type_name,
@@ -103,7 +107,7 @@ impl GroupStatus {
             pause_status,
             loads,
             commits,
-        })
+        }
     }
 
     pub fn pause(&self) -> Option<&Pause> {
@@ -363,24 +367,11 @@ pub struct StreamThreadView<'a> {
     pub standby_tasks: &'a [String],
 }
 
-/// `None` if the group has not committed lately, or the cluster does not tell.
-async fn commits(admin: &Admin, group_id: &str) -> Result<Option<Commits>, Failure> {
-    let report = match admin.explain_group(group_id).await {
-        Err(ClientError::UnsupportedApi { .. }) => return Ok(None),
-        report => report?,
-    };
-    let seen = report.progress.iter().filter(|one| one.over_ms > 0 && one.age_ms <= lag::RATE_WINDOW_MS);
-    let records_per_s = seen.clone().map(|one| one.records as f64 * 1_000.0 / one.over_ms as f64).sum();
-    Ok(seen.map(|one| one.age_ms).min().map(|age_ms| Commits { records_per_s, age_ms }))
-}
-
-/// Of one topic. It bounds what a response can make this program allocate.
-const PARTITIONS_MAX: i32 = 1_000_000;
-
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
     use thalweg_client::admin::QueueReport;
+    use thalweg_client::consumer::topic_partition;
     use thalweg_model::NodeId;
 
     use super::*;

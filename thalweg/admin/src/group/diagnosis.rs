@@ -12,6 +12,7 @@ use thalweg_common::text::printable;
 use thalweg_common::time;
 use thalweg_inspect::diagnosis::{Diagnoses, Diagnosis, EventMember, TimelineEvent};
 use thalweg_inspect::pause::Pause;
+use thalweg_inspect::typed;
 use thalweg_model::group::Condition;
 
 use self::remedy::Remedies;
@@ -42,12 +43,23 @@ pub struct EventView {
 
 /// Of one group with its timeline, or of all groups. `None` if the broker or the coordinator has no diagnoses.
 pub async fn fetch(admin: &Admin, group: Option<&str>) -> Result<Option<Diagnoses>, Failure> {
-    match tokio::time::timeout(TIMEOUT, thalweg_calls::diagnose_groups(admin, group)).await {
-        Ok(Err(ClientError::UnsupportedApi { .. } | ClientError::Broker { code: ErrorCode::InvalidRequest, .. })) => {
+    read(tokio::time::timeout(TIMEOUT, thalweg_calls::diagnose_groups(admin, group)).await.ok())
+}
+
+/// As [`fetch`] for each group. The groups share their requests.
+pub(super) async fn fetch_each(admin: &Admin, ids: &[String]) -> Vec<Result<Option<Diagnoses>, Failure>> {
+    let mut results = admin.inspect_groups::<typed::Diagnoses>(ids, TIMEOUT).await.into_iter();
+    ids.iter().map(|_| read(results.next())).collect()
+}
+
+/// `result` is `None` if it did not come in time.
+fn read(result: Option<Result<Diagnoses, ClientError>>) -> Result<Option<Diagnoses>, Failure> {
+    match result {
+        Some(Err(ClientError::UnsupportedApi { .. } | ClientError::Broker { code: ErrorCode::InvalidRequest, .. })) => {
             Ok(None)
         }
-        Ok(result) => Ok(Some(result?)),
-        Err(_) => Err(Failure::failed(format!("the groups were not diagnosed within {} s", TIMEOUT.as_secs()))),
+        Some(result) => Ok(Some(result?)),
+        None => Err(Failure::failed(format!("the groups were not diagnosed within {} s", TIMEOUT.as_secs()))),
     }
 }
 

@@ -15,6 +15,8 @@ mod record_times;
 pub mod removal;
 pub mod retry;
 pub mod seek;
+pub mod seeks;
+mod stored;
 mod undo;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -126,34 +128,46 @@ pub async fn with_problems(admin: &Admin, commands: &Commands, count_max: usize)
     Ok(ProblemsView { total: problems.len(), groups: first.collect() })
 }
 
-/// What [`delete`] loses. `None` if there is no such group.
-pub async fn deletion_loss(admin: &Admin, group: &str, may_be_missing: bool) -> Result<Option<String>, Failure> {
-    let kind = match admin.group_details(group).await {
-        Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) if may_be_missing => return Ok(None),
-        details => details?.kind,
-    };
-    // A group whose offsets cannot be read can still be deleted.
-    let offsets = progress::Progress::stored(admin, group, kind).await.unwrap_or_default().committed;
-    let topics = BTreeSet::from_iter(offsets.keys().map(|tp| tp.topic.as_str()));
-    let place = if topics.is_empty() { String::new() } else { format!(" in {}", format::list(topics)) };
-    Ok(Some(format!("This deletes group {} and its offsets{place}. {PLACE_LOST}", shell_word(group))))
+/// What [`delete`] loses, for each group that exists.
+pub async fn deletion_losses(admin: &Admin, ids: &[String], may_be_missing: bool) -> Result<Notes, Failure> {
+    let (details, mut kinds) = (admin.details_of_groups(ids).await, Vec::new());
+    for id in ids {
+        match &details[id] {
+            Ok(group) => kinds.push((id.as_str(), group.kind)),
+            Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) if may_be_missing => {}
+            Err(error) => return Err(error.clone().into()),
+        }
+    }
+    let stored = progress::Progress::stored_with_queues(admin, &kinds).await;
+    let losses = kinds.iter().zip(stored).map(|((id, _), stored)| {
+        // A group whose offsets cannot be read can still be deleted.
+        let place = stored.map_or(", which cannot be read".to_owned(), |progress| {
+            let topics = BTreeSet::from_iter(progress.committed.keys().map(|tp| tp.topic.as_str()));
+            if topics.is_empty() { String::new() } else { format!(" in {}", format::list(topics)) }
+        });
+        format!("This deletes group {} and its offsets{place}. {PLACE_LOST}", shell_word(id))
+    });
+    Ok(losses.collect())
 }
 
-pub async fn delete(admin: &Admin, group: &str, may_be_missing: bool) -> Result<Notes, Failure> {
-    let name = shell_word(group);
-    let note = match admin.delete_group(group).await {
-        Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) if may_be_missing => {
-            format!("group {name} does not exist")
-        }
-        Err(ClientError::Broker { code: ErrorCode::NonEmptyGroup, .. }) => {
-            return Err(Failure::failed(format!(
+/// A note or a failure for each id, in their order. The groups share their requests.
+pub async fn delete(admin: &Admin, ids: &[String], may_be_missing: bool) -> Vec<Result<String, Failure>> {
+    let deleted = admin.delete_groups(ids).await;
+    let outcome = |id: &String| {
+        let name = shell_word(id);
+        match deleted[id].clone() {
+            Ok(()) => Ok(format!("deleted group {name}")),
+            Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) if may_be_missing => {
+                Ok(format!("group {name} does not exist"))
+            }
+            Err(ClientError::Broker { code: ErrorCode::NonEmptyGroup, .. }) => Err(Failure::failed(format!(
                 "group {name} has members; stop them first, `thalweg group describe {}` shows them",
-                last_argument(group)
-            )));
+                last_argument(id)
+            ))),
+            Err(error) => Err(error.into()),
         }
-        result => result.map(|()| format!("deleted group {name}"))?,
     };
-    Ok(vec![note])
+    ids.iter().map(outcome).collect()
 }
 
 pub const PLACE_LOST: &str = "Its consumers then skip or repeat records.";

@@ -267,7 +267,11 @@ impl FromStr for UnreadFrom {
 
 /// `None` if the cluster has no pauses.
 pub async fn status(admin: &Admin, group: &str) -> Result<Option<PauseStatus>, Failure> {
-    match thalweg_calls::group_pause(admin, group).await {
+    status_of(thalweg_calls::group_pause(admin, group).await)
+}
+
+pub(super) fn status_of(result: Result<Option<PauseStatus>, ClientError>) -> Result<Option<PauseStatus>, Failure> {
+    match result {
         Err(ClientError::UnsupportedApi { .. } | ClientError::Broker { code: ErrorCode::InvalidRequest, .. }) => {
             Ok(None)
         }

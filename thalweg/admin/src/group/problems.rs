@@ -1,9 +1,8 @@
 //! Finds share groups that cannot finish their records.
 
-use std::collections::HashSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use thalweg_client::ErrorCode;
 use thalweg_client::admin::{Admin, GroupKind, GroupListing, QueueReport};
@@ -11,6 +10,7 @@ use thalweg_common::format::grouped;
 use thalweg_common::text::{last_argument, printable, shell_word};
 use thalweg_common::time;
 use thalweg_inspect::pause::Pause;
+use thalweg_inspect::typed;
 use thalweg_model::group::Condition;
 use tokio::time::timeout;
 
@@ -37,36 +37,33 @@ pub async fn queue_problems(admin: &Admin, only: Option<&str>, commands: &Comman
         remedy: format!("run {}", commands.line("cluster health")),
     };
     let mut gaps = Gaps::default();
-    let mut groups = match in_time(gaps.groups(admin)).await {
+    let mut groups = match timeout(CALL_TIMEOUT, gaps.groups(admin)).await.map_or_else(|_| Err(silence()), or_empty) {
         Ok(groups) => groups,
         Err(cause) => return vec![unknown("", format!("share groups cannot be listed: {cause}"))],
     };
     groups.retain(|group| group.kind == GroupKind::Share.name() && only.is_none_or(|id| id == group.group_id));
+    let mut problems = Vec::from_iter(gaps.notes(NOT_READ).into_iter().map(|gap| unknown("", gap)));
+    let mut diagnoses = Vec::new();
     if groups.iter().any(|group| group.state == "Empty") {
-        // Without diagnoses, the dormant groups are examined too.
-        let found = diagnosis::fetch(admin, only).await.ok().flatten().unwrap_or_default().groups;
-        let dormant = found.iter().filter(|one| one.condition == Condition::Dormant.name());
-        let dormant = HashSet::<&String>::from_iter(dormant.map(|one| &one.group));
-        groups.retain(|group| !dormant.contains(&group.group_id));
-    }
-    let examine = |group: GroupListing| async move {
-        let reports = in_time(admin.share_queues(&group.group_id)).await;
-        let pause = match group.state.as_str() {
-            "Empty" if reports.is_ok() => {
-                timeout(CALL_TIMEOUT, thalweg_calls::group_pause(admin, &group.group_id)).await.ok()
+        match diagnosis::fetch(admin, only).await {
+            Ok(found) => diagnoses = found.unwrap_or_default().groups,
+            Err(failure) => {
+                let cause = failure.message();
+                problems.push(unknown("", format!("it is unknown which share groups are paused or dormant: {cause}")));
             }
-            _ => None,
-        };
-        (group, reports, pause.and_then(|status| status.ok()??.pause))
-    };
-    let (mut examined, mut problems) = (stream::iter(groups).map(examine).buffered(CALLS_MAX), Vec::new());
-    problems.extend(gaps.notes(NOT_READ).into_iter().map(|gap| unknown("", gap)));
-    while let Some((group, reports, pause)) = examined.next().await {
-        match reports {
-            Ok(reports) => problems.extend(of_group(&group, &reports, pause.as_ref(), commands)),
-            // Each further group would wait as long.
+        }
+    }
+    let diagnoses = BTreeMap::from_iter(diagnoses.iter().map(|one| (&one.group, one)));
+    groups.retain(|group| diagnoses.get(&group.group_id).is_none_or(|one| one.condition != Condition::Dormant.name()));
+
+    let ids = Vec::from_iter(groups.iter().map(|group| group.group_id.clone()));
+    let mut results = admin.inspect_groups::<typed::Queues>(&ids, CALL_TIMEOUT).await.into_iter();
+    for (group, id) in groups.iter().zip(&ids) {
+        let pause = diagnoses.get(id).and_then(|one| one.pause.as_ref());
+        match results.next().map_or_else(|| Err(silence()), or_empty) {
+            Ok(reports) => problems.extend(of_group(group, &reports, pause, commands)),
+            // Further groups would only repeat the cause.
             Err(cause) => {
-                let id = &group.group_id;
                 problems.push(unknown(id, format!("share groups from {} on cannot be read: {cause}", shell_word(id))));
                 break;
             }
@@ -76,8 +73,8 @@ pub async fn queue_problems(admin: &Admin, only: Option<&str>, commands: &Comman
 }
 
 /// Apache Kafka, and a group that was deleted meanwhile or is hidden, give an empty list.
-async fn in_time<T>(call: impl Future<Output = thalweg_client::Result<Vec<T>>>) -> Result<Vec<T>, String> {
-    match timeout(CALL_TIMEOUT, call).await.map_err(|_| format!("no response within {} s", CALL_TIMEOUT.as_secs()))? {
+fn or_empty<T>(result: thalweg_client::Result<Vec<T>>) -> Result<Vec<T>, String> {
+    match result {
         Err(thalweg_client::ClientError::UnsupportedApi { .. }) => Ok(Vec::new()),
         Err(error)
             if matches!(error.code(), Some(ErrorCode::GroupIdNotFound | ErrorCode::GroupAuthorizationFailed)) =>
@@ -86,6 +83,10 @@ async fn in_time<T>(call: impl Future<Output = thalweg_client::Result<Vec<T>>>) 
         }
         result => result.map_err(|error| error.to_string()),
     }
+}
+
+fn silence() -> String {
+    format!("no response within {} s", CALL_TIMEOUT.as_secs())
 }
 
 fn of_group(
@@ -218,7 +219,6 @@ fn places(reports: &[&QueueReport]) -> String {
     Vec::from_iter(shown.chain(more)).join(", ")
 }
 
-const CALLS_MAX: usize = 8;
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const DELETION_SHOWN_MS: i64 = 24 * 3_600_000;
 const HANDOVER_WAIT_SHOWN_MS: i64 = 3_000;

@@ -1,10 +1,12 @@
 //! The positions and lag of a group of any kind.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use thalweg_client::admin::{Admin, ByGroup, GroupKind, GroupListing, QueueReport, ShareOffset};
 use thalweg_client::consumer::{CommittedOffset, topic_partition};
 use thalweg_client::{Client, ClientError};
+use thalweg_inspect::typed;
 use thalweg_model::{LeaderEpoch, Offset, TopicPartition};
 
 use super::lag::{self, Lag, Positions};
@@ -21,19 +23,6 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Covers `partitions` and every partition in which the group has a position.
-    pub async fn measure(
-        client: &Client,
-        group_id: &str,
-        kind: GroupKind,
-        partitions: BTreeSet<TopicPartition>,
-        gaps: &mut Gaps,
-    ) -> Result<Progress, Failure> {
-        let mut progress = Progress::stored(&client.admin(), group_id, kind).await?;
-        Progress::read_logs(client, vec![(&mut progress, partitions)], gaps).await?;
-        Ok(progress)
-    }
-
     /// Completes the `lags` of [`Progress::stored`], also for the partitions beside each. The groups share their requests.
     pub async fn read_logs(
         client: &Client,
@@ -74,28 +63,32 @@ impl Progress {
 
     /// Reads no log: `lags` has only the record counts of a share group.
     pub async fn stored(admin: &Admin, group_id: &str, kind: GroupKind) -> Result<Progress, Failure> {
-        let mut progress = Progress::default();
-        if kind != GroupKind::Share {
-            progress.committed = admin.group_offsets(group_id).await?;
-            return Ok(progress);
-        }
-        match admin.share_queues(group_id).await {
-            Err(ClientError::UnsupportedApi { .. }) => {
-                progress = Progress::of_share_offsets(admin.share_offsets(group_id).await?)
+        Progress::stored_with_queues(admin, &[(group_id, kind)]).await.remove(0)
+    }
+
+    /// As [`Progress::stored`] for each group, in their order. The groups share their requests.
+    pub async fn stored_with_queues(admin: &Admin, groups: &[(&str, GroupKind)]) -> Vec<Result<Progress, Failure>> {
+        let ids = |is_share: bool| {
+            let of_kind = groups.iter().filter(|(_, kind)| (*kind == GroupKind::Share) == is_share);
+            Vec::from_iter(of_kind.map(|(id, _)| (*id).to_owned()))
+        };
+        let (consumer_ids, share_ids) = (ids(false), ids(true));
+        let committed = admin.offsets_of_groups(&consumer_ids).await;
+        let queues = admin.inspect_groups::<typed::Queues>(&share_ids, Duration::MAX).await;
+        let is_kafka = matches!(queues.first(), Some(Err(ClientError::UnsupportedApi { .. })));
+        let offsets = if is_kafka { admin.offsets_of_share_groups(&share_ids).await } else { ByGroup::new() };
+
+        let mut queues = queues.into_iter();
+        let progress = |(id, kind): &(&str, GroupKind)| -> Result<Progress, Failure> {
+            if *kind != GroupKind::Share {
+                return Ok(Progress { committed: committed[*id].clone()?, ..Progress::default() });
             }
-            queues => {
-                for queue in queues? {
-                    let tp = topic_partition(&queue.topic, queue.partition)?;
-                    if let Some(start) = queue.start_offset {
-                        let lag =
-                            queue.waiting_count.and_then(|count| i64::try_from(count + queue.in_flight_count).ok());
-                        progress.add_share_partition(tp.clone(), Offset(start), lag);
-                    }
-                    progress.queues.insert(tp, queue);
-                }
+            match offsets.get(*id) {
+                Some(offsets) => Ok(Progress::of_share_offsets(offsets.clone()?)),
+                None => Progress::of_queues(queues.next().expect("each group has a result")?),
             }
-        }
-        Ok(progress)
+        };
+        groups.iter().map(progress).collect()
     }
 
     /// As [`Progress::stored`] for each group, without `queues`. The groups share their requests.
@@ -113,6 +106,19 @@ impl Progress {
             all.insert(id, offsets.map(Progress::of_share_offsets));
         }
         all
+    }
+
+    fn of_queues(queues: Vec<QueueReport>) -> Result<Progress, Failure> {
+        let mut progress = Progress::default();
+        for queue in queues {
+            let tp = topic_partition(&queue.topic, queue.partition)?;
+            if let Some(start) = queue.start_offset {
+                let lag = queue.waiting_count.and_then(|count| i64::try_from(count + queue.in_flight_count).ok());
+                progress.add_share_partition(tp.clone(), Offset(start), lag);
+            }
+            progress.queues.insert(tp, queue);
+        }
+        Ok(progress)
     }
 
     fn of_share_offsets(offsets: BTreeMap<TopicPartition, ShareOffset>) -> Progress {

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::{StreamExt, stream};
+use futures_util::future::join_all;
 use serde::Serialize;
-use thalweg_client::Admin;
 use thalweg_client::admin::{GroupKind, QueueReport};
+use thalweg_client::{Admin, ClientError};
 use thalweg_common::format::grouped;
 use thalweg_common::text::{last_argument, printable, shell_word};
 use thalweg_inspect::queues::RetryOrder;
@@ -69,30 +69,28 @@ impl Retry {
 
     /// Replaces the counts of `plan` with those of the leaders. A partition's error does not stop the others.
     pub async fn apply(&self, admin: &Admin, plan: &mut [Failed]) -> Result<(), Failure> {
+        let names: BTreeSet<String> = plan.iter().map(|row| row.topic.clone()).collect_tree();
+        let topics = admin.client().fetch_topics(Vec::from_iter(names), false).await?;
         let mut led: BTreeMap<(String, NodeId), Vec<i32>> = BTreeMap::new();
-        for rows in plan.chunk_by_mut(|a, b| a.topic == b.topic) {
-            let topic = admin.topic(&rows[0].topic).await?;
-            for row in rows {
-                (row.count, row.error) = (0, Some("the partition has no leader".to_owned()));
-                if let Some(leader) = topic.partition(row.partition).and_then(|one| one.leader) {
-                    led.entry((row.topic.clone(), leader)).or_default().push(row.partition);
-                }
+        for row in plan.iter_mut() {
+            let topic = topics[&row.topic].as_ref().map_err(ClientError::clone)?;
+            (row.count, row.error) = (0, Some("the partition has no leader".to_owned()));
+            if let Some(leader) = topic.partition(row.partition).and_then(|one| one.leader) {
+                led.entry((row.topic.clone(), leader)).or_default().push(row.partition);
             }
         }
 
-        let mut orders = Vec::new();
+        let mut orders = BTreeMap::<NodeId, Vec<RetryOrder>>::new();
         for ((topic, leader), partitions) in led {
-            for part in partitions.chunks(PARTITIONS_PER_CALL_MAX) {
+            for part in partitions.chunks(PARTITIONS_PER_ORDER_MAX) {
                 let (group, topic) = (self.group.clone(), topic.clone());
-                orders.push((leader, RetryOrder { group, topic, partitions: part.to_vec(), discards: self.discards }));
+                let order = RetryOrder { group, topic, partitions: part.to_vec(), discards: self.discards };
+                orders.entry(leader).or_default().push(order);
             }
         }
-        let send = |(leader, order): (NodeId, RetryOrder)| async move {
-            let outcomes = thalweg_calls::retry_failed(admin, leader, &order).await;
-            (order, outcomes)
-        };
-        let mut outcomes = BTreeMap::new();
-        for (order, result) in stream::iter(orders).map(send).buffer_unordered(CALLS_MAX).collect::<Vec<_>>().await {
+        let calls = Vec::from_iter(orders.iter().map(|(leader, own)| thalweg_calls::retry_failed(admin, *leader, own)));
+        let (results, mut outcomes) = (join_all(calls).await, BTreeMap::new());
+        for (order, result) in orders.values().flatten().zip(results.into_iter().flatten()) {
             let key = |partition: i32| (order.topic.clone(), partition);
             match result {
                 Ok(all) => outcomes.extend(all.into_iter().map(|one| (key(one.partition), (one.count, one.error)))),
@@ -132,5 +130,4 @@ impl Retry {
 }
 
 /// Keeps an order within the limit of a string.
-const PARTITIONS_PER_CALL_MAX: usize = 1_000;
-const CALLS_MAX: usize = 8;
+const PARTITIONS_PER_ORDER_MAX: usize = 1_000;

@@ -168,7 +168,7 @@ impl Seek {
             admin.seek_group(&self.group, &offsets).await?;
         }
         if moves.values().any(|step| step.from != Some(step.to)) {
-            notes.extend(undo::note(&admin, &self.group).await);
+            notes.extend(undo::notes(&admin, std::slice::from_ref(&self.group)).await);
         }
         Ok(moves)
     }
@@ -202,27 +202,41 @@ impl Seek {
             topics => existing(admin, topics).await?,
         };
         if partitions.is_empty() {
-            let message =
-                format!("group {} has no stored offsets; select a topic with --topic", shell_word(&self.group));
-            return Err(Failure::not_found(message));
+            return Err(without_offsets(&self.group));
         }
         let logs = LogOffsets::ask(client, &partitions, self.to, Isolation::ReadUncommitted).await?;
-        let mut moves = BTreeMap::new();
-        for tp in partitions {
-            let from = committed.get(&tp).map(|committed| committed.offset);
-            let origin = origins.map_or(from, |origins| origins.get(&tp).copied());
-            match logs.beyond_end(&tp, origin, time::now()) {
-                Some(beyond) if beyond.time_meant.is_some() => return Err(beyond.refusal("--to")),
-                Some(beyond) => notes.push(format!("warning: {}; using the end", beyond.problem)),
-                None => {}
-            }
-            let to = logs
-                .resolve(&tp, origin)
-                .ok_or_else(|| Failure::failed(format!("{tp} has no stored offset to count from; use --to OFFSET")))?;
-            moves.insert(tp, Move { from, to });
-        }
-        Ok(moves)
+        let origin = |tp: &TopicPartition, from| origins.map_or(from, |origins| origins.get(tp).copied());
+        plan_moves(&logs, &partitions, committed, origin, notes)
     }
+}
+
+pub(super) fn without_offsets(group: &str) -> Failure {
+    Failure::not_found(format!("group {} has no stored offsets; select a topic with --topic", shell_word(group)))
+}
+
+/// `origin` takes a partition's stored offset, and gives the one that a relative position counts from.
+pub(super) fn plan_moves(
+    logs: &LogOffsets,
+    partitions: &BTreeSet<TopicPartition>,
+    committed: &BTreeMap<TopicPartition, CommittedOffset>,
+    origin: impl Fn(&TopicPartition, Option<Offset>) -> Option<Offset>,
+    notes: &mut Notes,
+) -> Result<Moves, Failure> {
+    let mut moves = BTreeMap::new();
+    for tp in partitions {
+        let from = committed.get(tp).map(|committed| committed.offset);
+        let origin = origin(tp, from);
+        match logs.beyond_end(tp, origin, time::now()) {
+            Some(beyond) if beyond.time_meant.is_some() => return Err(beyond.refusal("--to")),
+            Some(beyond) => notes.push(format!("warning: {}; using the end", beyond.problem)),
+            None => {}
+        }
+        let to = logs
+            .resolve(tp, origin)
+            .ok_or_else(|| Failure::failed(format!("{tp} has no stored offset to count from; use --to OFFSET")))?;
+        moves.insert(tp.clone(), Move { from, to });
+    }
+    Ok(moves)
 }
 
 /// Moves each partition to its former offset, as far as the records still exist.
@@ -274,7 +288,8 @@ fn refuse(group: &GroupDescription, type_name: &str, can_fence: bool) -> Failure
         ));
     }
     let clients: BTreeSet<&str> = group.members.iter().map(|member| member.client_id.as_str()).collect_tree();
-    let clients: Vec<&str> = clients.into_iter().take(5).collect();
+    let more = (clients.len() > CLIENTS_SHOWN_MAX).then_some("and others");
+    let clients: Vec<&str> = clients.into_iter().take(CLIENTS_SHOWN_MAX).chain(more).collect();
     Failure::failed(format!(
         "group {} has {} member(s) ({}) that would overwrite the new offsets; stop them, or use --live, or pause the partitions",
         shell_word(&group.group_id),
@@ -303,3 +318,4 @@ pub struct MoveView<'a> {
 }
 
 pub const DRY_RUN_NOTE: &str = "nothing was changed: --dry-run";
+const CLIENTS_SHOWN_MAX: usize = 5;

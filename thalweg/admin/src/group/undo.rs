@@ -1,12 +1,14 @@
 //! The offsets that a group had before its last reset.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use thalweg_client::ClientError;
 use thalweg_client::admin::Admin;
 use thalweg_client::consumer::topic_partition;
 use thalweg_common::text::{last_argument, printable, shell_word};
 use thalweg_common::time;
+use thalweg_inspect::typed;
 use thalweg_model::{ErrorCode, Offset, Timestamp, TopicPartition};
 
 use crate::Notes;
@@ -60,8 +62,9 @@ pub(super) async fn former_offsets(
     Ok((former.collect::<Result<_, Failure>>()?, Timestamp(reset.reset_at_ms)))
 }
 
-/// After a reset, if the cluster has stored it.
-pub(super) async fn note(admin: &Admin, group: &str) -> Option<String> {
-    thalweg_calls::last_group_reset(admin, group).await.ok()?.filter(|reset| !reset.is_too_large)?;
-    crate::revert::note([format!("group seek --undo {}", last_argument(group))])
+/// After their resets, for each group whose reset the cluster has stored.
+pub(super) async fn notes(admin: &Admin, ids: &[String]) -> Notes {
+    let resets = admin.inspect_groups::<typed::LastReset>(ids, Duration::MAX).await;
+    let stored = ids.iter().zip(resets).filter(|(_, reset)| matches!(reset, Ok(Some(reset)) if !reset.is_too_large));
+    stored.filter_map(|(id, _)| crate::revert::note([format!("group seek --undo {}", last_argument(id))])).collect()
 }

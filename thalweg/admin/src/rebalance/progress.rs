@@ -49,12 +49,12 @@ pub async fn progress_of(admin: &Admin, report: &PlacementReport, steps: &[PlanS
         }
         // A broker that does not answer now has copied as much as before.
         let Ok(dirs) = admin.log_dirs(NodeId(id)).await else { continue };
+        let mut sizes = BTreeMap::<(&str, i32), u64>::new();
+        for (tp, size) in dirs.iter().flat_map(|dir| &dir.partitions) {
+            *sizes.entry((tp.topic.as_str(), tp.partition.0)).or_default() += size;
+        }
         for step in steps {
-            let here = dirs.iter().flat_map(|dir| &dir.partitions);
-            let size = here
-                .filter(|(tp, _)| tp.topic.as_str() == step.topic && tp.partition.0 == step.partition)
-                .map(|(_, size)| *size)
-                .sum::<u64>();
+            let size = sizes.get(&(step.topic.as_str(), step.partition)).copied().unwrap_or(0);
             progress.copied += size.min(step.bytes / step.newcomers().count().max(1) as u64);
         }
     }

@@ -159,8 +159,8 @@ impl Export {
         note(&progress.sum(&counts));
         counts.exceptions(self.format).for_each(|line| note(&line));
         // Compaction can also overtake a slow run.
-        for (topic, starts) in compacted {
-            let mut compaction = Compaction::ask(&exporting.client, &topic).await;
+        let compactions = Compaction::ask_each(&exporting.client, &Vec::from_iter(compacted.keys())).await;
+        for (starts, mut compaction) in compacted.into_values().zip(compactions) {
             for (partition, from) in starts {
                 compaction.check(partition, from);
             }
@@ -308,8 +308,8 @@ async fn check_tombstones(
         topics.entry(&tp.topic).or_default().push((tp, task));
     }
     let mut compacted: BTreeMap<TopicName, Vec<(i32, Offset)>> = BTreeMap::new();
-    for (topic, tasks) in topics {
-        let mut compaction = Compaction::ask(client, topic).await;
+    let compactions = Compaction::ask_each(client, &Vec::from_iter(topics.keys().copied())).await;
+    for ((topic, tasks), mut compaction) in topics.into_iter().zip(compactions) {
         if !compaction.is_compacted() {
             continue;
         }

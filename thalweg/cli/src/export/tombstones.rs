@@ -30,26 +30,39 @@ struct Cleaned {
 }
 
 impl Compaction {
-    /// Brokers that do not know the question report nothing.
     pub(super) async fn ask(client: &Client, topic: &TopicName) -> Compaction {
-        let metadata = client.metadata();
-        let partitions = metadata.topic(topic.as_str()).map(|found| found.partitions.as_slice()).unwrap_or_default();
-        let mut nodes = BTreeSet::from_iter(partitions.iter().flat_map(|partition| partition.replicas.clone()));
-        nodes.retain(|node| metadata.brokers.contains_key(node));
-        let calls = Vec::from_iter(nodes.iter().map(|node| ask_broker(client, *node, topic)));
-        let (mut reports, mut errors) = (Vec::new(), Vec::new());
-        for answer in join_all(calls).await {
-            match answer {
-                Ok(found) => reports.extend(found),
-                Err(error) => errors.push(error),
+        Compaction::ask_each(client, &[topic]).await.remove(0)
+    }
+
+    /// In the order of the topics, which share their requests. Brokers that do not know the question report nothing.
+    pub(super) async fn ask_each(client: &Client, topics: &[&TopicName]) -> Vec<Compaction> {
+        let (metadata, mut held) = (client.metadata(), BTreeMap::<NodeId, Vec<&str>>::new());
+        for topic in topics {
+            let partitions = metadata.topic(topic.as_str()).into_iter().flat_map(|found| &found.partitions);
+            let nodes = BTreeSet::from_iter(partitions.flat_map(|partition| &partition.replicas));
+            for node in nodes.into_iter().filter(|node| metadata.brokers.contains_key(*node)) {
+                held.entry(*node).or_default().push(topic.as_str());
             }
         }
-
-        // An answer without replicas shows that the topic is not compacted.
-        if let Some(error) = errors.first().filter(|_| !reports.is_empty() || errors.len() == nodes.len()) {
-            note(&format!("{topic}: a broker does not tell whether compaction has removed unread tombstones: {error}"));
+        let calls = Vec::from_iter(held.iter().map(|(node, names)| ask_broker(client, *node, names)));
+        let (answers, mut by_topic) = (join_all(calls).await, BTreeMap::<&str, Vec<Answer>>::new());
+        for (name, answer) in held.values().flatten().zip(answers.into_iter().flatten()) {
+            by_topic.entry(*name).or_default().push(answer);
         }
-        Compaction::of(topic, &reports)
+
+        let of_topic = |topic: &&TopicName| {
+            let answers = by_topic.remove(topic.as_str()).unwrap_or_default();
+            let reports = Vec::from_iter(answers.iter().flatten().flatten().cloned());
+            // An answer without replicas shows that the topic is not compacted.
+            let is_unknown = !reports.is_empty() || answers.iter().all(Result::is_err);
+            if let Some(error) = answers.iter().find_map(|answer| answer.as_ref().err()).filter(|_| is_unknown) {
+                note(&format!(
+                    "{topic}: a broker does not tell whether compaction has removed unread tombstones: {error}"
+                ));
+            }
+            Compaction::of(topic, &reports)
+        };
+        topics.iter().map(of_topic).collect()
     }
 
     fn of(topic: &TopicName, reports: &[ReplicaCompaction]) -> Compaction {
@@ -97,15 +110,20 @@ impl Compaction {
     }
 }
 
-async fn ask_broker(client: &Client, node: NodeId, topic: &TopicName) -> Result<Vec<ReplicaCompaction>, String> {
-    let admin = client.admin();
-    match tokio::time::timeout(TIMEOUT, admin.compaction_status(node, topic.as_str())).await {
-        Err(_) => Err(format!("broker {node} does not answer")),
-        Ok(Err(ClientError::UnsupportedApi { .. } | ClientError::Broker { code: ErrorCode::InvalidRequest, .. })) => {
+type Answer = Result<Vec<ReplicaCompaction>, String>;
+
+/// An answer for each topic.
+async fn ask_broker(client: &Client, node: NodeId, topics: &[&str]) -> Vec<Answer> {
+    let Ok(results) = tokio::time::timeout(TIMEOUT, client.admin().compaction_statuses(node, topics)).await else {
+        return vec![Err(format!("broker {node} does not answer")); topics.len()];
+    };
+    let answers = results.into_iter().map(|result| match result {
+        Err(ClientError::UnsupportedApi { .. } | ClientError::Broker { code: ErrorCode::InvalidRequest, .. }) => {
             Ok(Vec::new())
         }
-        Ok(answer) => answer.map_err(|error| error.to_string()),
-    }
+        answer => answer.map_err(|error| error.to_string()),
+    });
+    answers.collect()
 }
 
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -25,15 +25,10 @@ impl Delete {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         if self.confirm.will_ask() {
-            let mut losses = Vec::new();
-            for name in &self.groups {
-                losses.extend(group::deletion_loss(&admin, name, self.if_exists).await?);
-            }
-            self.confirm.ask_if_typed(&losses)?;
+            self.confirm.ask_if_typed(&group::deletion_losses(&admin, &self.groups, self.if_exists).await?)?;
         }
-        for name in &self.groups {
-            group::delete(&admin, name, self.if_exists).await?.iter().for_each(|line| note(line));
-        }
-        Ok(())
+        let outcomes = group::delete(&admin, &self.groups, self.if_exists).await;
+        outcomes.iter().flatten().for_each(|line| note(line));
+        Failure::all(outcomes).map(drop)
     }
 }

@@ -36,8 +36,9 @@ impl Describe {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let (mut all, mut gaps) = (Vec::new(), Gaps::patient());
-        for (i, group_id) in self.groups.iter().enumerate() {
-            let described = GroupStatus::fetch(&client, group_id, &self.connection.commands(), &mut gaps).await?;
+        let fetched = GroupStatus::fetch_each(&client, &self.groups, &self.connection.commands(), &mut gaps).await?;
+        for (i, described) in fetched.into_iter().enumerate() {
+            let described = described?;
             if self.output.format.is_data() {
                 all.push(described);
                 continue;

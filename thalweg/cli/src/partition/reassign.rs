@@ -52,9 +52,10 @@ impl Move {
             note("a plan is running, and starts its own moves again; `thalweg rebalance cancel` ends it");
         }
 
-        let mut ids = BTreeMap::new();
-        for Selection { topic, .. } in &self.selections {
-            ids.insert(topic.as_str(), admin.topic(topic).await?.id.to_base64());
+        let (names, mut ids) = (self.selections.iter().map(|one| one.topic.clone()).collect(), BTreeMap::new());
+        let topics = admin.client().fetch_topics(names, false).await?;
+        for (name, topic) in &topics {
+            ids.insert(name.as_str(), topic.as_ref().map_err(ClientError::clone)?.id.to_base64());
         }
 
         let mut refused = None;

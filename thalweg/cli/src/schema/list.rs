@@ -1,5 +1,8 @@
 //! `thalweg schema list`.
 
+use std::collections::BTreeMap;
+
+use axum::http::Method;
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
@@ -40,9 +43,16 @@ impl List {
             if !self.output.format.is_wide() {
                 return self.print_subjects(&subjects);
             }
+            return self.print_versions(&self.all_rows(&client).await?);
         }
         let rows = stream::iter(&subjects).map(|subject| self.rows(&client, subject)).buffered(REQUESTS_IN_FLIGHT);
         self.print_versions(&rows.try_concat().await?)
+    }
+
+    async fn all_rows(&self, client: &Client) -> Result<Vec<Row>, Error> {
+        let live = all_versions(client, false).await?;
+        let all = if self.deleted { all_versions(client, true).await? } else { live.clone() };
+        Ok(all.into_iter().map(|(key, found)| Row { found, is_deleted: !live.contains_key(&key) }).collect())
     }
 
     async fn rows(&self, client: &Client, subject: &str) -> Result<Vec<Row>, Error> {
@@ -101,4 +111,24 @@ impl List {
     }
 }
 
+/// By subject and version, without their texts. Some registries cut a page short, so only an empty one is the end.
+async fn all_versions(client: &Client, with_deleted: bool) -> Result<BTreeMap<(String, i32), SubjectVersion>, Error> {
+    let (mut all, mut offset) = (BTreeMap::new(), 0);
+    loop {
+        let [deleted, offset_text] = [with_deleted.to_string(), offset.to_string()];
+        let query = [("deleted", deleted.as_str()), ("offset", offset_text.as_str()), ("limit", PAGE_VERSIONS)];
+        let page: Vec<SubjectVersion> = client.call(Method::GET, &["schemas"], &query, None).await?;
+        let known_count = all.len();
+        offset += page.len();
+        for mut found in page {
+            found.definition.text = String::new();
+            all.insert((found.subject.clone(), found.version), found);
+        }
+        if all.len() == known_count {
+            return Ok(all);
+        }
+    }
+}
+
+const PAGE_VERSIONS: &str = "200";
 const REQUESTS_IN_FLIGHT: usize = 8;

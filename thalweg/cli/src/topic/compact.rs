@@ -2,10 +2,7 @@
 
 mod run;
 
-use std::collections::BTreeMap;
-
 use clap::Args;
-use futures_util::future::join_all;
 use serde_json::json;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::selection::{Selection, existing};
@@ -34,16 +31,8 @@ pub(crate) struct Compact {
 impl Compact {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
-        let mut selected: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-        for tp in existing(&client.admin(), &self.topics).await? {
-            selected.entry(tp.topic.to_string()).or_default().push(tp.partition.0);
-        }
-        let mut runs = Vec::new();
-        for (name, indexes) in selected {
-            runs.push(Run::plan(&client, &name, &indexes).await?);
-        }
-
-        let mut targets = Vec::from_iter(join_all(runs.into_iter().map(Run::finish)).await.into_iter().flatten());
+        let selected = existing(&client.admin(), &self.topics).await?;
+        let mut targets = Run::plan(&client, &selected).await?.finish().await;
         targets.sort_by_key(|target| (target.tp.clone(), target.node));
         if targets.iter().any(|target| target.status.is_ok()) {
             self.show(&targets)?;

@@ -26,10 +26,7 @@ impl Describe {
         let admin = self.connection.open().await?.admin();
         let commands = self.connection.commands();
         let cluster = admin.cluster().await?;
-        let mut all = Vec::new();
-        for id in &self.ids {
-            all.push(TransactionDetails::fetch(&admin, &cluster, id, &commands).await?);
-        }
+        let all = TransactionDetails::fetch_each(&admin, &cluster, &self.ids, &commands).await?;
         if self.output.format.is_data() {
             return print_reports(self.output.format, all.iter().map(TransactionDetails::view));
         }

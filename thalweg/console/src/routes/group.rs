@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use thalweg_admin::failure::Failure;
 use thalweg_admin::gaps::{Gaps, NOT_COUNTED};
 use thalweg_admin::group::consumers::{self, TopicConsumer};
 use thalweg_admin::group::describe::GroupStatus;
@@ -143,9 +144,9 @@ pub(super) async fn delete(call: &mut Call) -> Result<Reply> {
     let name = call.parameters.required("group")?;
     let line = call.command("group/delete", Some(&name));
     if call.parameters.finish_with_dry_run()? {
-        return Ok(line.reply(Value::Null, Vec::from_iter(group::deletion_loss(&call.admin(), &name, false).await?)));
+        return Ok(line.reply(Value::Null, group::deletion_losses(&call.admin(), &[name], false).await?));
     }
-    Ok(line.reply(Value::Null, group::delete(&call.admin(), &name, false).await?))
+    Ok(line.reply(Value::Null, Failure::all(group::delete(&call.admin(), &[name], false).await)?))
 }
 
 /// Well within the time that a call has.

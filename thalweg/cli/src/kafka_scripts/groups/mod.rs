@@ -90,11 +90,26 @@ impl Groups {
             offsets = Offsets::read(&client, &Vec::from_iter(groups.map(|group| &group.description))).await?;
         }
 
-        let (mut done, mut moved, mut failed) = (Vec::new(), Vec::new(), Vec::new());
-        for id in &ids {
-            match self.run_for(&client, id, (&details, &offsets), &mut moved).await {
+        // All groups of a reset share one table.
+        let (mut moved, mut outcomes) = (Vec::new(), Vec::new());
+        if self.delete {
+            outcomes.extend(group::delete(&admin, &ids, false).await.into_iter().map(|outcome| outcome.map(drop)));
+        } else if self.reset_offsets {
+            let groups = Vec::from_iter(ids.iter().map(|id| (id, consumer_group(id, details[id].clone()))));
+            let results = self.reset.run(&client, &groups, &self.topic).await;
+            outcomes.extend(results.into_iter().map(|rows| rows.map(|rows| moved.extend(rows))));
+        } else {
+            for id in &ids {
+                match self.run_for(&client, id, &details, &offsets).await {
+                    Err(failure) if failure.kind() == FailureKind::OutputClosed => return Err(failure),
+                    outcome => outcomes.push(outcome),
+                }
+            }
+        }
+        let (mut done, mut failed) = (Vec::new(), Vec::new());
+        for (id, outcome) in ids.iter().zip(outcomes) {
+            match outcome {
                 Ok(()) => done.push(format!("'{id}'")),
-                Err(failure) if failure.kind() == FailureKind::OutputClosed => return Err(failure),
                 Err(failure) => failed.push(failure),
             }
         }
@@ -111,28 +126,18 @@ impl Groups {
         if failed.is_empty() { Ok(()) } else { Err(Failure::failed("")) }
     }
 
-    /// A reset adds its rows to `moved`, because all groups share one table.
+    /// Describes a group, or deletes its offsets.
     async fn run_for(
         &self,
         client: &Client,
         id: &str,
-        (details, offsets): (&ByGroup<GroupDetails>, &Offsets),
-        moved: &mut Vec<Vec<String>>,
+        details: &ByGroup<GroupDetails>,
+        offsets: &Offsets,
     ) -> Result<(), Failure> {
-        let admin = client.admin();
-        if self.delete {
-            return group::delete(&admin, id, false).await.map(drop);
-        }
-
         let group = consumer_group(id, details[id].clone())?;
-        if self.reset_offsets {
-            moved.extend(self.reset.run(client, id, group.as_ref(), &self.topic).await?);
-            return Ok(());
-        }
-
         let group = group.ok_or_else(|| Failure::not_found(format!("Consumer group '{id}' does not exist.")))?;
         if self.delete_offsets {
-            return self.delete_offsets(&admin, id).await;
+            return self.delete_offsets(&client.admin(), id).await;
         }
         describe::note_state(&group.description);
         match (self.members, &self.state) {

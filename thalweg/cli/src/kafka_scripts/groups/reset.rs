@@ -1,20 +1,21 @@
 //! `kafka-consumer-groups --reset-offsets`: translates its flags for the operation of `group seek`.
 
-use std::collections::BTreeMap;
-
 use clap::{ArgGroup, Args};
 use thalweg_admin::commands::Commands;
 use thalweg_admin::failure::Failure;
-use thalweg_admin::group::seek::Seek;
-use thalweg_admin::position::{LogOffsets, Position};
-use thalweg_admin::selection::{Selection, existing};
+use thalweg_admin::group::seek::{Move, Moves, Seek};
+use thalweg_admin::group::seeks::Seeks;
+use thalweg_admin::position::Position;
+use thalweg_admin::selection::Selection;
+use thalweg_client::Client;
 use thalweg_client::admin::GroupDetails;
-use thalweg_client::{Client, Isolation};
 use thalweg_common::{time, values};
 use thalweg_model::{Offset, Timestamp, TopicPartition};
 
 use crate::kafka_scripts::{print_line, table};
 use crate::shared::output::{note, with_notes};
+
+type Rows = Vec<Vec<String>>;
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("position")))]
@@ -49,35 +50,49 @@ pub(super) struct Reset {
 }
 
 impl Reset {
-    /// Returns the rows for [`Reset::print`]. `group` is `None` if it is new, and `topics` is empty for all with an offset.
+    /// The rows of each group for [`Reset::print`]. A group is `None` if it is new, and `topics` is empty for all with an offset.
     pub(super) async fn run(
         &self,
         client: &Client,
-        id: &str,
-        group: Option<&GroupDetails>,
+        groups: &[(&String, Result<Option<GroupDetails>, Failure>)],
         topics: &[Selection],
-    ) -> Result<Vec<Vec<String>>, Failure> {
-        if let Some(group) = group.map(|group| &group.description).filter(|group| !group.members.is_empty()) {
-            return Err(Failure::failed(format!(
-                "Assignments can only be reset if the group '{id}' is inactive, but the current state is {}.",
-                group.state
-            )));
-        }
+    ) -> Vec<Result<Rows, Failure>> {
+        let described = groups.iter().filter_map(|(_, group)| Some(&group.as_ref().ok()?.as_ref()?.description));
+        let inactive = Vec::from_iter(described.filter(|group| group.members.is_empty()));
+        let seeks = Seeks { to: self.position(), topics, dry_run: !self.execute, counts_from_end: self.to_current };
+        let shared = with_notes(async |notes| seeks.run(client, &inactive, notes).await).await;
+        let mut shared = shared.map(Vec::into_iter);
 
-        let has_origins = self.to_current && !topics.is_empty();
-        let origins = if has_origins { Some(current_offsets(client, group.map(|_| id), topics).await?) } else { None };
-        let (to, topics) = (self.position(), topics.to_vec());
-        let seek = Seek { group: id.to_owned(), to, topics, dry_run: !self.execute, live: false, share: false };
-        let moves =
-            with_notes(async |notes| seek.run_from(origins.as_ref(), client, &Commands::default(), notes).await)
-                .await?;
-        if !self.execute && !self.dry_run {
-            note(&format!("warning: the offsets of group {id} were not changed; add --execute"));
+        let mut results = Vec::new();
+        for (id, group) in groups {
+            let moves = match group {
+                Err(failure) => Err(failure.clone()),
+                Ok(None) => self.create(client, id, topics).await,
+                Ok(Some(group)) if group.description.members.is_empty() => match &mut shared {
+                    Ok(all) => all.next().expect("each group has a result"),
+                    Err(failure) => Err(failure.clone()),
+                },
+                Ok(Some(group)) => Err(Failure::failed(format!(
+                    "Assignments can only be reset if the group '{id}' is inactive, but the current state is {}.",
+                    group.description.state
+                ))),
+            };
+            if moves.is_ok() && !self.execute && !self.dry_run {
+                note(&format!("warning: the offsets of group {id} were not changed; add --execute"));
+            }
+            let row = |(tp, step): (TopicPartition, Move)| {
+                vec![(*id).clone(), tp.topic.to_string(), tp.partition.to_string(), step.to.to_string()]
+            };
+            results.push(moves.map(|moves| moves.into_iter().map(row).collect()));
         }
-        let rows = moves
-            .iter()
-            .map(|(tp, step)| vec![id.to_owned(), tp.topic.to_string(), tp.partition.to_string(), step.to.to_string()]);
-        Ok(rows.collect())
+        results
+    }
+
+    /// As in Kafka, the current offsets of a new group are the ends of the logs.
+    async fn create(&self, client: &Client, id: &str, topics: &[Selection]) -> Result<Moves, Failure> {
+        let (to, topics) = (if self.to_current { Position::Latest } else { self.position() }, topics.to_vec());
+        let seek = Seek { group: id.to_owned(), to, topics, dry_run: !self.execute, live: false, share: false };
+        with_notes(async |notes| seek.run(client, &Commands::default(), notes).await).await
     }
 
     /// The CSV has a column for the group unless exactly one was named.
@@ -104,22 +119,6 @@ impl Reset {
         ];
         given.into_iter().flatten().next().expect("the parser requires a position")
     }
-}
-
-/// As in Kafka, a partition without an offset is at its end. `group` is `None` if it is new.
-async fn current_offsets(
-    client: &Client,
-    group: Option<&str>,
-    topics: &[Selection],
-) -> Result<BTreeMap<TopicPartition, Offset>, Failure> {
-    let admin = client.admin();
-    let partitions = existing(&admin, topics).await?;
-    let logs = LogOffsets::ask(client, &partitions, Position::Latest, Isolation::ReadUncommitted).await?;
-    let mut offsets = BTreeMap::from_iter(partitions.iter().filter_map(|tp| Some((tp.clone(), logs.end(tp)?))));
-    if let Some(id) = group {
-        offsets.extend(admin.group_offsets(id).await?.into_iter().map(|(tp, committed)| (tp, committed.offset)));
-    }
-    Ok(offsets)
 }
 
 fn csv_cell(text: &str) -> String {

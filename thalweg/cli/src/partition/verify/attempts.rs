@@ -9,7 +9,7 @@ use thalweg_client::Metadata;
 use thalweg_client::admin::Admin;
 use thalweg_model::{NodeId, TopicPartition};
 
-use super::{Comparison, Problem, state};
+use super::{Comparison, Problem, batches, state};
 use crate::partition::partitions;
 use crate::shared::outage::read_with_retries;
 use crate::shared::output::note;
@@ -90,22 +90,28 @@ impl Layout {
     }
 
     async fn compare(&self, admin: &Admin, partitions: Vec<TopicPartition>) -> BTreeMap<TopicPartition, Comparison> {
-        let mut results = Vec::new();
-        for tp in partitions {
-            let mut comparison = Comparison::default();
-            for (node, is_in_sync) in self.replicas(&tp) {
-                if self.is_up(node) {
-                    comparison.include(admin, &tp, node, is_in_sync).await;
-                } else {
-                    comparison.problems.push(Problem::Passing(format!("broker {node} is down")));
-                }
-            }
-            comparison.compare(admin, &tp).await;
-            comparison.compare_producers(admin, &tp).await;
-            results.push((tp, comparison));
+        let mut results = Vec::from_iter(partitions.into_iter().map(|tp| (tp, Comparison::default())));
+        for some in results.chunks_mut(PARTITIONS_AT_ONCE) {
+            self.include_replicas(admin, some).await;
+            batches::compare(admin, some).await;
+            state::compare_producers(admin, some).await;
         }
         state::compare_log_starts(admin, &mut results).await;
         results.into_iter().collect()
+    }
+
+    async fn include_replicas(&self, admin: &Admin, results: &mut [(TopicPartition, Comparison)]) {
+        let all = results.iter().flat_map(|(tp, _)| self.replicas(tp).into_iter().map(move |(node, _)| (node, tp)));
+        let asked = Vec::from_iter(all.filter(|(node, _)| self.is_up(*node)));
+        let mut extents = admin.extents_of_replicas(&asked).await.into_iter();
+        for (tp, comparison) in results {
+            for (node, is_in_sync) in self.replicas(tp) {
+                match self.is_up(node).then(|| extents.next()).flatten() {
+                    Some(extent) => comparison.include(node, extent, is_in_sync),
+                    None => comparison.problems.push(Problem::Passing(format!("broker {node} is down"))),
+                }
+            }
+        }
     }
 }
 
@@ -115,5 +121,7 @@ impl Comparison {
     }
 }
 
+/// They share their requests, and their producer states are in memory together.
+const PARTITIONS_AT_ONCE: usize = 500;
 const PAUSE: Duration = Duration::from_secs(1);
 const QUIET_TIME: Duration = Duration::from_secs(2);

@@ -6,17 +6,40 @@ use futures_util::future::join_all;
 use thalweg_client::admin::Admin;
 use thalweg_common::format::list;
 use thalweg_inspect::compaction::ReplicaCompaction;
-use thalweg_model::{NodeId, Offset, TopicPartition};
+use thalweg_model::{NodeId, Offset, TopicName, TopicPartition};
 
 use super::{Comparison, Problem};
 
-impl Comparison {
-    pub(super) async fn is_compacted(&self, admin: &Admin, tp: &TopicPartition) -> bool {
-        !self.statuses(admin, tp).await.is_empty()
-    }
+/// The cleaners' reports by broker, topic and partition. A broker reports on a whole topic, so its partitions share one request.
+#[derive(Default)]
+pub(super) struct Statuses(BTreeMap<(NodeId, TopicName), BTreeMap<i32, ReplicaCompaction>>);
 
+impl Statuses {
+    /// Of the replicas that are or were compacted.
+    pub(super) async fn of(&mut self, admin: &Admin, tp: &TopicPartition, nodes: &[NodeId]) -> Vec<ReplicaCompaction> {
+        let mut found = Vec::new();
+        for node in nodes {
+            let key = (*node, tp.topic.clone());
+            if !self.0.contains_key(&key)
+                && let Ok(all) = admin.compaction_status(*node, tp.topic.as_str()).await
+            {
+                self.0.insert(key.clone(), all.into_iter().map(|status| (status.partition, status)).collect());
+            }
+            found.extend(self.0.get(&key).and_then(|all| all.get(&tp.partition.0)).cloned());
+        }
+        found
+    }
+}
+
+impl Comparison {
     /// The batches below `from` are verified already.
-    pub(super) async fn compare_compacted(&mut self, admin: &Admin, tp: &TopicPartition, from: Offset) {
+    pub(super) async fn compare_compacted(
+        &mut self,
+        admin: &Admin,
+        tp: &TopicPartition,
+        from: Offset,
+        statuses: &mut Statuses,
+    ) {
         let checks = join_all(self.replicas.iter().map(|node| self.check_batches(admin, tp, *node, from))).await;
         self.bytes += checks.iter().flatten().max().unwrap_or(&0);
         for (node, check) in std::mem::take(&mut self.replicas).into_iter().zip(checks) {
@@ -27,10 +50,11 @@ impl Comparison {
         }
         // Between choosing the range and reading it, retention may pass its start, or a cleaner its end.
         for attempt in 1..=ATTEMPTS_MAX {
-            match self.compare_keys(admin, tp).await {
+            let known = statuses.of(admin, tp, &self.replicas).await;
+            match self.compare_keys(admin, tp, &known).await {
                 Ok(()) => return,
                 Err(problem) if attempt == ATTEMPTS_MAX => self.problems.push(problem),
-                Err(_) => {}
+                Err(_) => *statuses = Statuses::default(),
             }
         }
     }
@@ -58,8 +82,12 @@ impl Comparison {
         Ok(bytes)
     }
 
-    async fn compare_keys(&mut self, admin: &Admin, tp: &TopicPartition) -> Result<(), Problem> {
-        let statuses = self.statuses(admin, tp).await;
+    async fn compare_keys(
+        &mut self,
+        admin: &Admin,
+        tp: &TopicPartition,
+        statuses: &[ReplicaCompaction],
+    ) -> Result<(), Problem> {
         let start = statuses.iter().map(|status| Offset(status.log_start_offset)).fold(self.offsets.start, Offset::max);
         let end = statuses.iter().map(|status| Offset(status.last_stable_offset)).min().unwrap_or(self.offsets.end);
         self.offsets = start..end;
@@ -80,13 +108,7 @@ impl Comparison {
             tp.partition
         )))
     }
-
-    /// Of the replicas that are or were compacted.
-    async fn statuses(&self, admin: &Admin, tp: &TopicPartition) -> Vec<ReplicaCompaction> {
-        let calls = self.replicas.iter().map(|node| admin.compaction_status(*node, tp.topic.as_str()));
-        let statuses = join_all(calls).await.into_iter().flatten().flatten();
-        statuses.filter(|status| status.partition == tp.partition.0).collect()
-    }
 }
 
-const ATTEMPTS_MAX: u32 = 3;
+/// The first attempt may use the reports that an earlier partition has read.
+const ATTEMPTS_MAX: u32 = 4;

@@ -1,21 +1,20 @@
 //! `thalweg partition verify`: reads every replica and compares their checksums, log starts and producer states.
 
 mod attempts;
+mod batches;
 mod compacted;
 mod state;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use clap::Args;
-use futures_util::future::join_all;
 use serde_json::json;
 use thalweg_admin::broker::obstacles::first_names;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::selection::{Selection, existing};
 use thalweg_client::ClientError;
-use thalweg_client::admin::Admin;
 use thalweg_common::format::{bytes, list};
+use thalweg_inspect::replicas::ReplicaExtent;
 use thalweg_model::{NodeId, Offset, TopicPartition};
 
 use crate::shared::connection::Connection;
@@ -113,8 +112,8 @@ impl Comparison {
         self.problems.iter().map(|(Problem::Lasting(text) | Problem::Passing(text))| text.as_str()).collect()
     }
 
-    async fn include(&mut self, admin: &Admin, tp: &TopicPartition, node: NodeId, is_in_sync: bool) {
-        let extent = match admin.replica_extent(node, tp, false).await {
+    fn include(&mut self, node: NodeId, extent: Result<ReplicaExtent, ClientError>, is_in_sync: bool) {
+        let extent = match extent {
             Ok(extent) => extent,
             Err(error) => return self.problems.push(error.into()),
         };
@@ -129,49 +128,6 @@ impl Comparison {
         };
         self.replicas.push(node);
         self.log_starts.push((node, start));
-    }
-
-    /// A damaged replica drops out, and the others are compared to the end. Stops at the first difference.
-    async fn compare(&mut self, admin: &Admin, tp: &TopicPartition) {
-        let (mut from, to) = (self.offsets.start, self.offsets.end);
-        while from < to {
-            let steps = join_all(self.replicas.iter().map(|node| admin.verify_replica(*node, tp, from..to))).await;
-            let mut groups: BTreeMap<_, Vec<NodeId>> = BTreeMap::new();
-            for (node, step) in std::mem::take(&mut self.replicas).into_iter().zip(steps) {
-                match step.map(|step| (step.damage, (step.from, step.next_offset, step.bytes, step.checksum))) {
-                    Err(error) => self.problems.push(error.into()),
-                    Ok((Some(damage), _)) => self.problems.push(Problem::damage(node, &damage)),
-                    Ok((None, key)) => {
-                        groups.entry(key).or_default().push(node);
-                        self.replicas.push(node);
-                    }
-                }
-            }
-            let Some(&(start, next, size, _)) = groups.keys().next_back() else { return };
-            if start > from.0 {
-                // Retention has moved a log start, or a replica has these records only in the bucket.
-                from = Offset(start);
-                if self.bytes == 0 {
-                    self.offsets.start = from.min(to);
-                }
-            } else if groups.len() > 1 && self.is_compacted(admin, tp).await {
-                return self.compare_compacted(admin, tp, from).await;
-            } else if groups.len() > 1 {
-                let sides: Vec<String> = groups.values().map(list).collect();
-                return self.problems.push(Problem::Lasting(format!(
-                    "brokers {} differ within offsets {}; replace a copy with `thalweg partition rebuild {}:{} --broker ID`",
-                    sides.join(" and "),
-                    super::offset_range(start, next),
-                    tp.topic,
-                    tp.partition
-                )));
-            } else if next <= from.0 {
-                let text = format!("the log was truncated to offset {from} during the check");
-                return self.problems.push(Problem::Passing(text));
-            } else {
-                (from, self.bytes) = (Offset(next), self.bytes + size);
-            }
-        }
     }
 }
 

@@ -2,18 +2,29 @@
 
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
+use thalweg_client::ClientError;
 use thalweg_client::admin::Admin;
+use thalweg_inspect::replicas::{ReplicaExtent, ReplicaProducers};
 use thalweg_model::{NodeId, Offset, TopicPartition};
 
 use super::{Comparison, Problem};
 
+pub(super) async fn compare_producers(admin: &Admin, results: &mut [(TopicPartition, Comparison)]) {
+    let is_compared = |one: &Comparison| one.replicas.len() >= 2 && one.problems.is_empty();
+    let mut asked = Vec::new();
+    for (tp, one) in results.iter().filter(|(_, one)| is_compared(one)) {
+        asked.extend(one.replicas.iter().map(|node| (*node, tp)));
+    }
+    let mut answers = admin.producers_of_replicas(&asked).await.into_iter();
+    for (tp, one) in results.iter_mut().filter(|(_, one)| is_compared(one)) {
+        let own = Vec::from_iter(answers.by_ref().take(one.replicas.len()));
+        one.compare_producers(tp, own);
+    }
+}
+
 impl Comparison {
-    pub(super) async fn compare_producers(&mut self, admin: &Admin, tp: &TopicPartition) {
-        if self.replicas.len() < 2 || !self.problems.is_empty() {
-            return;
-        }
-        let answers = join_all(self.replicas.iter().map(|node| admin.replica_producers(*node, tp))).await;
+    /// `answers` has one for each replica.
+    fn compare_producers(&mut self, tp: &TopicPartition, answers: Vec<Result<ReplicaProducers, ClientError>>) {
         let mut states = Vec::new();
         for (node, answer) in self.replicas.iter().zip(answers) {
             match answer {
@@ -33,10 +44,11 @@ impl Comparison {
         }));
     }
 
-    /// Reads again the log starts that were below `start`. One that has passed it counts as equal.
-    async fn poll_log_starts(&mut self, admin: &Admin, tp: &TopicPartition, start: Offset) {
-        for (node, known) in self.log_starts.iter_mut().filter(|(_, known)| *known < start) {
-            match admin.replica_extent(*node, tp, false).await {
+    /// `extents` has one for each of [`Comparison::behind`]. A log start that has passed the highest counts as equal.
+    fn update_log_starts(&mut self, extents: Vec<Result<ReplicaExtent, ClientError>>) {
+        let Some(start) = self.unreached_start() else { return };
+        for ((_, known), extent) in self.log_starts.iter_mut().filter(|(_, known)| *known < start).zip(extents) {
+            match extent {
                 Ok(extent) => *known = start.min(Offset(extent.log_start_offset)),
                 Err(error) => {
                     self.log_starts.clear();
@@ -44,6 +56,12 @@ impl Comparison {
                 }
             }
         }
+    }
+
+    /// The replicas that have not reached the highest log start.
+    fn behind(&self) -> impl Iterator<Item = NodeId> {
+        let highest = self.unreached_start();
+        self.log_starts.iter().filter(move |(_, known)| Some(*known) < highest).map(|(node, _)| *node)
     }
 
     /// The highest log start, if a replica has not reached it.
@@ -60,10 +78,14 @@ pub(super) async fn compare_log_starts(admin: &Admin, results: &mut [(TopicParti
     while !pending.is_empty() {
         let is_last = Instant::now() >= deadline;
         tokio::time::sleep(POLL_INTERVAL).await;
-        for (tp, result) in &mut pending {
-            if let Some(start) = result.unreached_start() {
-                result.poll_log_starts(admin, tp, start).await;
-            }
+        let mut asked = Vec::new();
+        for (tp, result) in &pending {
+            asked.extend(result.behind().map(|node| (node, tp)));
+        }
+        let mut extents = admin.extents_of_replicas(&asked).await.into_iter();
+        for (_, result) in &mut pending {
+            let own = Vec::from_iter(extents.by_ref().take(result.behind().count()));
+            result.update_log_starts(own);
         }
         pending.retain(|(_, result)| result.unreached_start().is_some());
         if is_last {

@@ -1,0 +1,102 @@
+//! Moves the offsets of many consumer groups without members to one position.
+//!
+//! The groups share their reads. Each needs a commit of its own, because OffsetCommit names one group.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_client::admin::GroupDescription;
+use thalweg_client::consumer::CommittedOffset;
+use thalweg_client::{Client, Isolation};
+use thalweg_model::collect::CollectTree;
+use thalweg_model::{Offset, TopicPartition};
+
+use super::history::GroupHistory;
+use super::seek::{Moves, plan_moves, without_offsets};
+use super::undo;
+use crate::Notes;
+use crate::failure::Failure;
+use crate::position::{LogOffsets, Position};
+use crate::selection::{Selection, existing};
+
+pub struct Seeks<'a> {
+    pub to: Position,
+    /// Empty for every partition in which a group has an offset.
+    pub topics: &'a [Selection],
+    pub dry_run: bool,
+    /// A relative position counts from the log's end where a group has no offset.
+    pub counts_from_end: bool,
+}
+
+/// What the groups read together.
+struct Shared {
+    /// `None` if no topics are selected.
+    selected: Option<BTreeSet<TopicPartition>>,
+    /// `None` if some partition cannot be read. Then each group asks for its own, and only those that have it fail.
+    logs: Option<LogOffsets>,
+}
+
+impl Seeks<'_> {
+    /// A result for each group, in their order. The cluster refuses the commit for a group that has got a member meanwhile.
+    pub async fn run(
+        &self,
+        client: &Client,
+        groups: &[&GroupDescription],
+        notes: &mut Notes,
+    ) -> Result<Vec<Result<Moves, Failure>>, Failure> {
+        let admin = client.admin();
+        let stored = admin.offsets_of_groups(&Vec::from_iter(groups.iter().map(|one| one.group_id.clone()))).await;
+        let selected = if self.topics.is_empty() { None } else { Some(existing(&admin, self.topics).await?) };
+        let logs = match &selected {
+            Some(selected) => Some(self.logs(client, selected).await?),
+            None => {
+                let all = stored.values().flatten().flat_map(BTreeMap::keys).cloned().collect_tree();
+                self.logs(client, &all).await.ok()
+            }
+        };
+
+        let (shared, mut results, mut moved) = (Shared { selected, logs }, Vec::new(), Vec::new());
+        for group in groups {
+            let result = match &stored[&group.group_id] {
+                Ok(committed) => self.run_for(client, &shared, group, committed, notes).await,
+                Err(error) => Err(error.clone().into()),
+            };
+            if !self.dry_run && result.iter().flat_map(Moves::values).any(|step| step.from != Some(step.to)) {
+                moved.push(group.group_id.clone());
+            }
+            results.push(result);
+        }
+        notes.extend(undo::notes(&admin, &moved).await);
+        Ok(results)
+    }
+
+    async fn run_for(
+        &self,
+        client: &Client,
+        shared: &Shared,
+        group: &GroupDescription,
+        committed: &BTreeMap<TopicPartition, CommittedOffset>,
+        notes: &mut Notes,
+    ) -> Result<Moves, Failure> {
+        let with_offsets: BTreeSet<TopicPartition> = committed.keys().cloned().collect_tree();
+        let partitions = shared.selected.as_ref().unwrap_or(&with_offsets);
+        if partitions.is_empty() {
+            return Err(without_offsets(&group.group_id));
+        }
+        let logs = match &shared.logs {
+            Some(logs) => logs,
+            None => &self.logs(client, partitions).await?,
+        };
+        let origin = |tp: &TopicPartition, from: Option<Offset>| from.or(logs.end(tp).filter(|_| self.counts_from_end));
+        let moves = plan_moves(logs, partitions, committed, origin, notes)?;
+        if !self.dry_run {
+            let history = GroupHistory { had_members: !group.protocol_type.is_empty(), offsets: committed };
+            let offsets = Vec::from_iter(moves.iter().map(|(tp, step)| (tp, step.to, history.metadata_after_seek(tp))));
+            client.admin().seek_described_group(group, &offsets).await?;
+        }
+        Ok(moves)
+    }
+
+    async fn logs(&self, client: &Client, partitions: &BTreeSet<TopicPartition>) -> Result<LogOffsets, Failure> {
+        LogOffsets::ask(client, partitions, self.to, Isolation::ReadUncommitted).await
+    }
+}
