@@ -1,7 +1,7 @@
 //! `topic replay`.
 
 use serde_json::Value;
-use thalweg_tests::calls::{append, create_topic};
+use thalweg_tests::calls::{append, create_topic, produce_request};
 use thalweg_tests::registry::register;
 use thalweg_tests::{Batch, Cli, Node, Record, until, until_some};
 
@@ -129,4 +129,44 @@ fn a_letter_that_is_refused_unexpectedly_holds_up_no_other() {
     assert_eq!(replay(&cli, &flags), (1, "replayed 2, refused 2".to_owned()));
     assert_eq!(replay(&cli, &flags), (0, String::new()));
     assert_eq!(cli.ok("topic consume t -e -o 0 --committed -f %k|").out, "a|c|");
+}
+
+/// Goal: letters of many partitions share transactions, and each record returns once. Method: letters without copies name the
+/// source's partitions in turns and out of order, more than one transaction takes, and the broker refuses one record.
+#[test]
+fn letters_of_several_partitions_return_their_own_records_in_order() {
+    let (node, other) = (Node::start_with_registry(&[]), Node::start_with_registry(&[]));
+    let (cli, id) = (Cli::at(node.addr()), register(&node.registry_url(), "t-value", "Value"));
+    cli.ok("topic create t -p 3");
+    cli.ok("topic create dlq.t -p 4");
+    let write = |topic: &str, partition: i32, records: Vec<Record>| {
+        let request = produce_request(-1, topic, &[(partition, Some(Batch::of(records).encode()))]);
+        until("the write", || node.conn().call(9, &request).responses[0].partition_responses[0].error_code == 0);
+    };
+    let key = |(partition, offset): (i32, i32)| format!("{partition}.{offset}");
+    for partition in 0..3 {
+        let record = |at| framed(&key((partition, at)), if (partition, at) == (1, 190) { 999 } else { id }, 1);
+        write("t", partition, (0..200).map(record).collect());
+    }
+    cli.ok("topic alter t --set value.schema.validation=true");
+
+    let mut origins = Vec::from_iter((0..200).flat_map(|offset| (0..3).map(move |partition| (partition, offset))));
+    origins.swap(0, 30);
+    let letter = |(partition, offset): &(i32, i32)| {
+        let headers = [("topic", "t".to_owned()), ("partition", partition.to_string()), ("offset", offset.to_string())];
+        let headers = headers.map(|(key, value)| (format!("__dlq.errors.{key}"), Some(value.into())));
+        Record { value: None, headers: headers.into(), ..Record::of("") }
+    };
+    for (partition, some) in [(0, &origins[..560]), (2, &origins[560..569]), (3, &origins[569..574])] {
+        write("dlq.t", partition, some.iter().map(letter).collect());
+    }
+
+    let flags = format!(" --schema-registry {}", other.registry_url());
+    assert_eq!(replay(&cli, &flags), (1, "replayed 573, refused 1".to_owned()));
+    assert_eq!(replay(&cli, &flags), (0, String::new()));
+    for partition in 0..3 {
+        let own = origins[..574].iter().filter(|origin| origin.0 == partition && **origin != (1, 190));
+        let read = cli.ok(&format!("topic consume t -p {partition} -e -o 200 --committed -f %k|")).out;
+        assert_eq!(read, String::from_iter(own.map(|origin| key(*origin) + "|")));
+    }
 }

@@ -1,15 +1,16 @@
 //! `thalweg topic replay`: dead letters back to their source topics.
 //!
-//! Each batch of records is committed in one transaction with the group's offset in the dead-letter topic. The
+//! Each batch of records is committed in one transaction with the group's offsets in the dead-letter topic. The
 //! transactional id is the group's name, so a second run fences the first. A batch that a topic refuses in spite of the
-//! [`Rules`] is sent again one letter at a time.
+//! [`Rules`] is sent again in parts, down to single letters.
 
+mod batches;
 mod letter;
 mod reader;
 mod resolve;
 mod rules;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::pin::pin;
 
@@ -21,13 +22,12 @@ use thalweg_admin::group::intent::refuse_share_id;
 use thalweg_client::admin::GroupKind;
 use thalweg_client::{
     Client, ClientError, Compression, Consumer, ConsumerConfig, ErrorCode, GroupMetadata, Isolation, Offset,
-    ProducerConfig, ProducerRecord, TopicPartition, TransactionConfig, TransactionError, TransactionalProducer,
+    ProducerConfig, TopicPartition, TransactionConfig, TransactionError, TransactionalProducer,
 };
 use thalweg_common::format::grouped;
 use thalweg_common::text::{last_argument, shell_word};
 
-use self::letter::Origin;
-use self::reader::Reader;
+use self::batches::{Batch, Batches, Letter};
 use self::resolve::{Outcome, Resolver};
 use self::rules::Rules;
 use crate::shared::connection::Connection;
@@ -61,20 +61,6 @@ pub(crate) struct Replay {
 /// For each source topic and outcome: the number of letters, and the first one's partition and offset.
 #[derive(Default)]
 struct Tally(BTreeMap<(Option<String>, Outcome), (u64, i32, Offset)>);
-
-/// The letters of one transaction.
-struct Batch {
-    letters: Vec<Letter>,
-    /// The offset to commit.
-    next: Offset,
-}
-
-struct Letter {
-    offset: Offset,
-    source: Option<String>,
-    /// The record to produce, or the reason that there is none.
-    record: Result<ProducerRecord, Outcome>,
-}
 
 enum Sent {
     Committed,
@@ -200,66 +186,65 @@ impl Replay {
     ) -> Result<(), Failure> {
         let interrupted = || Failure::interrupted("interrupted; repeat the command to continue");
         let mut stop = Stop::listen()?;
-        let mut letters = Reader::new(client, Isolation::ReadCommitted)?;
+        let mut unread = Batches::new(client, ranges)?;
         let rules = Rules::new(client, &self.connection, &self.registry);
         let mut resolver = Resolver::new(client, &self.topic, self.max_replays, rules)?;
-        for (tp, mut left) in ranges {
-            // The parts of a refused batch, the first one last.
-            let mut parts = Vec::new();
-            // Denied letters are passed only for the sake of another letter, so a user without permissions moves no progress.
-            let (mut has_denied, mut keeps_progress) = (false, false);
-            // An offset without new letters is committed too, which postpones its expiry.
-            loop {
-                let mut batch = match parts.pop() {
-                    Some(part) => part,
-                    None => tokio::select! {
-                        biased;
-                        () = stop.asked() => return Err(interrupted()),
-                        batch = Batch::read(&mut letters, &mut resolver, &tp, &left) => batch?,
-                    },
-                };
-                let (mut sent, mut is_stopping) = (Sent::Committed, false);
-                if let Some(first) = batch.letters.iter().find(|letter| matches!(letter.record, Err(Outcome::Denied))) {
-                    keeps_progress = true;
-                    if !std::mem::replace(&mut has_denied, true) {
-                        self.note_denied(&tp, first.offset);
+        // The parts of a refused transaction, the first one last.
+        let mut parts = Vec::new();
+        // Denied letters are passed only for the sake of another letter, so a user without permissions moves no progress.
+        let (mut with_denied, mut unmoved) = (BTreeSet::new(), BTreeSet::new());
+        loop {
+            let mut batches: Vec<Batch> = match parts.pop() {
+                Some(part) => part,
+                None => tokio::select! {
+                    biased;
+                    () = stop.asked() => return Err(interrupted()),
+                    batches = unread.next(&mut resolver) => batches?,
+                },
+            };
+            if batches.is_empty() {
+                return Ok(());
+            }
+            for Batch { tp, letters, .. } in &batches {
+                if let Some(first) = letters.iter().find(|letter| matches!(letter.record, Err(Outcome::Denied))) {
+                    unmoved.insert(tp.clone());
+                    if with_denied.insert(tp.clone()) {
+                        self.note_denied(tp, first.offset);
                     }
                 }
-                keeps_progress &= batch.letters.iter().all(|letter| letter.record.is_err());
-                if let Some(producer) = producer.as_mut().filter(|_| !keeps_progress) {
-                    // The first signal lets the transaction end, because most workers also read aborted records.
-                    let mut commit = pin!(self.commit(producer, &batch, &tp, left.start));
-                    sent = loop {
-                        tokio::select! {
-                            biased;
-                            sent = &mut commit => break sent?,
-                            () = stop.asked() => if std::mem::replace(&mut is_stopping, true) {
-                                return Err(interrupted());
-                            },
-                        }
-                    };
-                }
-
-                match (sent, &mut batch.letters[..]) {
-                    (Sent::Committed, _) => {
-                        left.start = batch.next;
-                        tally.add(&tp, batch.letters);
-                    }
-                    (Sent::Refused(reason), [only]) => {
-                        only.record = Err(resolver.refuse(&tp, only.offset, &reason));
-                        parts.push(batch);
-                    }
-                    (Sent::Refused(_), _) => parts = batch.into_parts(),
-                }
-                if is_stopping {
-                    return Err(interrupted());
-                }
-                if left.is_empty() {
-                    break;
+                if letters.iter().any(|letter| letter.record.is_ok()) {
+                    unmoved.remove(tp);
                 }
             }
+
+            let (mut sent, mut is_stopping) = (Sent::Committed, false);
+            let moving = Vec::from_iter(batches.iter().filter(|batch| !unmoved.contains(&batch.tp)));
+            if let Some(producer) = producer.as_mut().filter(|_| !moving.is_empty()) {
+                // The first signal lets the transaction end, because most workers also read aborted records.
+                let mut commit = pin!(self.commit(producer, &moving));
+                sent = loop {
+                    tokio::select! {
+                        biased;
+                        sent = &mut commit => break sent?,
+                        () = stop.asked() => if std::mem::replace(&mut is_stopping, true) {
+                            return Err(interrupted());
+                        },
+                    }
+                };
+            }
+
+            match (sent, &mut batches[..]) {
+                (Sent::Committed, _) => batches.into_iter().for_each(|batch| tally.add(&batch.tp, batch.letters)),
+                (Sent::Refused(reason), [Batch { tp, letters, .. }]) if letters.len() == 1 => {
+                    letters[0].record = Err(resolver.refuse(tp, letters[0].offset, &reason));
+                    parts.push(batches);
+                }
+                (Sent::Refused(_), _) => parts.extend(batches::split(batches)),
+            }
+            if is_stopping {
+                return Err(interrupted());
+            }
         }
-        Ok(())
     }
 
     fn note_denied(&self, tp: &TopicPartition, first: Offset) {
@@ -270,16 +255,12 @@ impl Replay {
         ));
     }
 
-    /// `first` is the group's offset before the batch.
-    async fn commit(
-        &self,
-        producer: &mut TransactionalProducer,
-        batch: &Batch,
-        tp: &TopicPartition,
-        first: Offset,
-    ) -> Result<Sent, Failure> {
-        let (progress, group) = ([(tp.clone(), batch.next)].into(), GroupMetadata::without_member(self.group()));
-        let records = Vec::from_iter(batch.letters.iter().filter_map(|letter| letter.record.as_ref().ok()));
+    /// `batches` is not empty.
+    async fn commit(&self, producer: &mut TransactionalProducer, batches: &[&Batch]) -> Result<Sent, Failure> {
+        let progress = batches.iter().map(|batch| (batch.tp.clone(), batch.offsets.end)).collect();
+        let group = GroupMetadata::without_member(self.group());
+        let letters = batches.iter().flat_map(|batch| &batch.letters);
+        let records = Vec::from_iter(letters.filter_map(|letter| letter.record.as_ref().ok()));
         let committed = async {
             producer.begin()?;
             // First, so that a user who may not commit writes no record.
@@ -308,7 +289,8 @@ impl Replay {
             ) => format!("{cause}; unless another replay has started, repeat the command to continue"),
             Err(error @ TransactionError::InvalidState(_)) => error.to_string(),
         };
-        Err(Failure::failed(format!("{tp}, letters from offset {first}: {failure}")))
+        let Batch { tp, offsets, .. } = batches.iter().find(|batch| !batch.letters.is_empty()).unwrap_or(&batches[0]);
+        Err(Failure::failed(format!("{tp}, letters from offset {}: {failure}", offsets.start)))
     }
 
     fn print(&self, tally: &Tally) -> Result<(), Failure> {
@@ -350,44 +332,8 @@ impl Tally {
     }
 }
 
-impl Batch {
-    /// The first letters of `left`.
-    async fn read(
-        letters: &mut Reader,
-        resolver: &mut Resolver<'_>,
-        tp: &TopicPartition,
-        left: &Range<Offset>,
-    ) -> Result<Batch, Failure> {
-        let (mut batch, mut bytes) = (Batch { letters: Vec::new(), next: left.start }, 0);
-        while batch.letters.len() < BATCH_LETTERS && bytes < BATCH_BYTES {
-            let Some(letter) = letters.first_in(tp, batch.next, left.end).await? else {
-                return Ok(Batch { next: left.end, ..batch });
-            };
-            let (offset, origin) = (letter.offset, Origin::of(&letter));
-            let source = origin.as_ref().map(|origin| origin.tp.topic.to_string());
-            let record = resolver.resolve(letter, tp, origin).await?;
-            if let Ok(record) = &record {
-                let headers = record.headers.iter().map(|header| &header.value);
-                bytes += headers.chain([&record.key, &record.value]).flatten().map(|one| one.len()).sum::<usize>();
-            }
-            batch.letters.push(Letter { offset, source, record });
-            batch.next = offset.plus(1);
-        }
-        Ok(batch)
-    }
-
-    /// One batch for each letter, in reverse order.
-    fn into_parts(self) -> Vec<Batch> {
-        let mut next = self.next;
-        let part = |letter: Letter| Batch { next: std::mem::replace(&mut next, letter.offset), letters: vec![letter] };
-        self.letters.into_iter().rev().map(part).collect()
-    }
-}
-
 const OWN_GROUP: &str = "a replay needs a --group of its own";
 /// A record may have fitted its topic only because it was compressed. Every client reads gzip.
 const COMPRESSION: Compression = Compression::Gzip;
-const BATCH_LETTERS: usize = 500;
-const BATCH_BYTES: usize = 4 << 20;
 /// Brokers apply the topic's own limit.
 const RECORD_BYTES_MAX: usize = 256 << 20;

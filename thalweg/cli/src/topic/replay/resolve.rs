@@ -1,6 +1,6 @@
 //! Decides what becomes of each letter, and finds the records of letters without a copy.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 
@@ -76,7 +76,26 @@ impl<'a> Resolver<'a> {
         Ok(Resolver { client, letters_topic, replays_max, originals, rules, refused_count: 0, logs, seen, hasher })
     }
 
-    /// The record to produce for a `letter` of the partition `letters`, or the reason that there is none.
+    /// Looks up the source topics of these letters, and fetches the records of those without a copy, in shared requests.
+    pub(super) async fn read_ahead(&mut self, letters: Vec<&Record>) -> Result<(), Failure> {
+        let origins = Vec::from_iter(letters.into_iter().filter_map(|letter| Some((Origin::of(letter)?, letter))));
+        let mut topics = BTreeSet::from_iter(origins.iter().map(|(origin, _)| origin.tp.topic.to_string()));
+        topics.retain(|topic| topic != self.letters_topic && !self.logs.contains_key(topic));
+        if !topics.is_empty() {
+            self.look_up(Vec::from_iter(topics)).await?;
+        }
+        let mut wanted = BTreeMap::new();
+        for (Origin { tp, offset }, letter) in origins {
+            let log = self.logs.get(tp.topic.as_str()).and_then(|logs| logs.as_ref().ok()?.get(&tp));
+            if !letter::has_copy(letter) && log.is_some_and(|log| log.contains(&offset)) {
+                wanted.entry(tp).or_insert(offset);
+            }
+        }
+        self.originals.read_ahead(wanted).await
+    }
+
+    /// The record to produce for a `letter` of the partition `letters`, or the reason that there is none. The letter has
+    /// been through [`Resolver::read_ahead`].
     pub(super) async fn resolve(
         &mut self,
         letter: Record,
@@ -87,9 +106,6 @@ impl<'a> Resolver<'a> {
             return Ok(Err(Outcome::NotALetter));
         };
         let (topic, letter_offset) = (tp.topic.as_str(), letter.offset);
-        if !self.logs.contains_key(topic) {
-            self.logs.insert(topic.to_owned(), self.logs_of(topic).await?);
-        }
         let logs = match &self.logs[topic] {
             Ok(logs) => logs,
             Err(outcome) => return Ok(Err(*outcome)),
@@ -113,6 +129,7 @@ impl<'a> Resolver<'a> {
             return Ok(Err(self.refuse(letters, letter_offset, &reason)));
         }
         if self.seen.len() >= SEEN_MAX {
+            note(&format!("{letters}: a repeat of a letter before offset {letter_offset} is no longer noticed"));
             self.seen.clear();
         }
         if !self.seen.insert((tp.clone(), offset, self.hasher.hash_one((&record.key, &record.value)))) {
@@ -121,16 +138,35 @@ impl<'a> Resolver<'a> {
         Ok(Ok(replayed))
     }
 
-    async fn logs_of(&self, topic: &str) -> Result<Result<Logs, Outcome>, Failure> {
-        let info = match self.client.topic(topic, false).await {
-            Err(ClientError::UnknownTopic { .. }) => return Ok(Err(Outcome::TopicDeleted)),
-            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => return Ok(Err(Outcome::Denied)),
-            info => info?,
-        };
-        if !denied_topics(self.client, &[topic], Operation::Write).await?.is_empty() {
-            return Ok(Err(Outcome::Denied));
+    async fn look_up(&mut self, topics: Vec<String>) -> Result<(), Failure> {
+        let mut found = Vec::new();
+        for (name, info) in self.client.fetch_topics(topics, false).await? {
+            let outcome = match info {
+                Ok(info) => {
+                    found.push(info);
+                    continue;
+                }
+                Err(ClientError::UnknownTopic { .. }) => Outcome::TopicDeleted,
+                Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Outcome::Denied,
+                Err(error) => return Err(error.into()),
+            };
+            self.logs.insert(name, Err(outcome));
         }
-        Ok(Ok(self.client.admin().topic_ends(&info, Isolation::ReadUncommitted).await?))
+        if found.is_empty() {
+            return Ok(());
+        }
+
+        let names = Vec::from_iter(found.iter().map(|info| info.name.as_str()));
+        let denied = denied_topics(self.client, &names, Operation::Write).await?;
+        self.logs.extend(denied.into_iter().map(|name| (name, Err(Outcome::Denied))));
+        found.retain(|info| !self.logs.contains_key(&info.name));
+        self.logs.extend(found.iter().map(|info| (info.name.clone(), Ok(Logs::new()))));
+        for (tp, log) in self.client.admin().ends_of_topics(&found, Isolation::ReadUncommitted).await? {
+            if let Some(Ok(logs)) = self.logs.get_mut(tp.topic.as_str()) {
+                logs.insert(tp, log);
+            }
+        }
+        self.rules.look_up_topics(Vec::from_iter(found.into_iter().map(|info| info.name))).await
     }
 
     /// Shows the reason for the first refused letters.
@@ -138,6 +174,8 @@ impl<'a> Resolver<'a> {
         self.refused_count += 1;
         if self.refused_count <= REASONS_SHOWN_MAX {
             note(&format!("{letters}, letter at offset {offset}: {reason}"));
+        } else if self.refused_count == REASONS_SHOWN_MAX + 1 {
+            note("the reasons for further refused letters are not shown");
         }
         Outcome::Refused
     }

@@ -7,7 +7,7 @@ use axum::http::Method;
 use serde_json::Value;
 use thalweg_admin::failure::Failure;
 use thalweg_broker::machine::api::schema_ids::{Freshness, Produced, SchemaId, Verdict};
-use thalweg_client::admin::{ConfigResource, ConfigSource};
+use thalweg_client::admin::{ConfigEntry, ConfigResource, ConfigSource};
 use thalweg_client::{Client, ClientError, ErrorCode, ProducerRecord};
 use thalweg_model::Timestamp;
 use thalweg_model::topic_config::{CodecConfig, SchemaValidation};
@@ -26,8 +26,8 @@ pub(super) struct Rules<'a> {
     registry_options: &'a RegistryOptions,
     /// Opened for the first schema id.
     registry: Option<Result<Registry, String>>,
-    /// `None` if the user may not read the topic's configuration.
-    topics: BTreeMap<String, Option<TopicRules>>,
+    /// Without those whose configuration the user may not read.
+    topics: BTreeMap<String, TopicRules>,
     /// By subject and id. An id that cannot be checked counts as registered, so the broker decides.
     is_registered: BTreeMap<(String, String), bool>,
 }
@@ -51,12 +51,28 @@ impl<'a> Rules<'a> {
         Rules { client, connection, registry_options, registry, topics, is_registered }
     }
 
-    /// Why the record's topic would refuse it, as far as that can be known.
-    pub(super) async fn refusal(&mut self, record: &ProducerRecord) -> Result<Option<String>, Failure> {
-        if !self.topics.contains_key(&record.topic) {
-            self.topics.insert(record.topic.clone(), TopicRules::fetch(self.client, &record.topic).await?);
+    pub(super) async fn look_up_topics(&mut self, topics: Vec<String>) -> Result<(), Failure> {
+        let resources = Vec::from_iter(topics.iter().cloned().map(ConfigResource::Topic));
+        let described = self.client.admin().describe_resources(&resources, false).await?;
+        for (topic, settings) in topics.into_iter().zip(described) {
+            match settings {
+                Err(ClientError::Broker { code: ErrorCode::TopicAuthorizationFailed, .. }) => {
+                    note(&format!(
+                        "the records for {topic} cannot be checked beforehand without DescribeConfigs on it"
+                    ));
+                }
+                settings => {
+                    let entries = Vec::from_iter(settings?.into_iter().map(|(entry, _)| entry));
+                    self.topics.insert(topic, TopicRules::of(&entries));
+                }
+            }
         }
-        let Some(rules) = self.topics[&record.topic] else { return Ok(None) };
+        Ok(())
+    }
+
+    /// Why the record's topic would refuse it, as far as [`Rules::look_up_topics`] could tell.
+    pub(super) async fn refusal(&mut self, record: &ProducerRecord) -> Result<Option<String>, Failure> {
+        let Some(rules) = self.topics.get(&record.topic).copied() else { return Ok(None) };
         if rules.needs_key && record.key.is_none() {
             return Ok(Some("the record has no key, and the topic is compacted".to_owned()));
         }
@@ -128,24 +144,17 @@ impl<'a> Rules<'a> {
 }
 
 impl TopicRules {
-    async fn fetch(client: &Client, topic: &str) -> Result<Option<TopicRules>, Failure> {
-        let entries = match client.admin().describe_configs(&ConfigResource::Topic(topic.to_owned())).await {
-            Err(ClientError::Broker { code: ErrorCode::TopicAuthorizationFailed, .. }) => {
-                note(&format!("the records for {topic} cannot be checked beforehand without DescribeConfigs on it"));
-                return Ok(None);
-            }
-            entries => entries?,
-        };
+    fn of(entries: &[ConfigEntry]) -> TopicRules {
         let value = |key: &str| entries.iter().find(|entry| entry.name == key).and_then(|entry| entry.value.as_deref());
         let set = entries.iter().filter(|entry| entry.source != ConfigSource::Default);
         let set = BTreeMap::from_iter(set.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))));
-        Ok(Some(TopicRules {
+        TopicRules {
             batch_bytes_max: value("max.message.bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or(usize::MAX),
             record_bytes_max: CodecConfig::from_overrides(&set).unwrap_or_default().record_bytes_max,
             is_uncompressed: value("compression.type") == Some("uncompressed"),
             needs_key: value("cleanup.policy").is_some_and(|policy| policy.contains("compact")),
             validation: SchemaValidation::from_overrides(&set).unwrap_or_default(),
-        }))
+        }
     }
 
     /// `batch` holds `record` without compression.
