@@ -2,6 +2,7 @@
 
 mod basics;
 mod bundle;
+mod compression_advice;
 mod definitions;
 mod destructive;
 mod export;

@@ -2,6 +2,7 @@
 
 mod access;
 mod clients;
+mod compression;
 mod files;
 pub mod findings;
 mod groups;
@@ -20,6 +21,7 @@ use std::time::Instant;
 use thalweg_client::admin::Admin;
 use thalweg_client::{BrokerInfo, ClientError, Metadata};
 use thalweg_common::time;
+use thalweg_inspect::obstacles::Resource;
 
 use self::findings::{Finding, Level};
 use crate::commands::Commands;
@@ -41,7 +43,7 @@ pub async fn diagnose_after(
 ) -> Result<Vec<Finding>, Failure> {
     let mut found = of_health(health);
     let (mut refused, mut converted, mut usage) = (Vec::new(), Vec::new(), Vec::new());
-    let mut is_explained = false;
+    let (mut is_explained, mut saturated_dirs) = (false, Vec::new());
     for broker in cluster.brokers.values().filter(|broker| !health.unavailable.contains(&broker.node)) {
         found.extend(examine_broker(admin, broker, commands).await?);
         match thalweg_calls::obstacles(admin, broker.node).await {
@@ -50,6 +52,8 @@ pub async fn diagnose_after(
                 is_explained |= !report.unreached.is_empty() || !report.saturated.is_empty();
                 found.extend(report.writes.iter().map(|writes| findings::of_writes(broker.node, writes)));
                 found.extend(report.overruled_settings.iter().map(|one| files::of_setting(broker.node, one, commands)));
+                let disks = report.saturated.into_iter().filter(|one| one.resource == Resource::Disk);
+                saturated_dirs.extend(disks.map(|disk| (broker.node, disk.subject)));
                 refused.extend(report.refusals);
                 converted.extend(report.conversions);
                 usage.push(report.usage);
@@ -57,6 +61,7 @@ pub async fn diagnose_after(
             Err(error) => found.push(Finding::unchecked("clients", &error.to_string())),
         }
     }
+    found.extend(compression::examine(admin, &saturated_dirs, commands).await);
     found.extend(refusals::examine(refused, commands));
     found.extend(refusals::examine_conversions(converted));
     found.extend(limits::examine(&usage, commands));
