@@ -188,7 +188,11 @@ pub async fn examine(admin: &Admin, commands: &Commands) -> Result<Examination, 
     }
     let visible = with_right(admin, "describe_configs", ResourceType::Topic, cluster.topics.keys().cloned()).await;
     let names = visible.iter().flatten().map(String::as_str);
-    let min_isrs = crate::topic::min_isr::of_topics(admin, names).await.unwrap_or_default();
+    let min_isrs = crate::topic::min_isr::of_topics(admin, names).await.unwrap_or_else(|error| {
+        let problem = format!("min.insync.replicas is not checked, because it cannot be read: {error}");
+        found.warnings.push(Fault { problem, remedy: "run the command again".to_owned() });
+        Default::default()
+    });
     let registered = match admin.explain_any_broker().await {
         Err(ClientError::UnsupportedApi { .. }) => None,
         report => {

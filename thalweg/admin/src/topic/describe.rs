@@ -44,7 +44,7 @@ impl TopicDetails {
         let admin = &client.admin();
         let topics = super::existing(client, names).await?;
         let mut configs = readable_configs(admin, names).await?;
-        let copies = Copies::fetch(admin, &topics).await;
+        let copies = Copies::fetch(admin, &topics, notes).await;
         let (mut all, mut asked) = (Vec::new(), BTreeSet::new());
         for topic in topics {
             let configs = configs.remove(&topic.name).unwrap_or_else(|| {
@@ -153,18 +153,30 @@ async fn readable_configs(admin: &Admin, names: &[String]) -> Result<BTreeMap<St
 struct Copies(Vec<<typed::Copies as TypedQuestion>::Answer>);
 
 impl Copies {
-    /// `None` if each topic is to be asked for: there is only one, or a leader is of release 0.7.0 or does not respond.
-    async fn fetch(admin: &Admin, topics: &[TopicInfo]) -> Option<Copies> {
+    /// `None` if each topic is to be asked for: there is only one, or a leader is of release 0.7.0.
+    async fn fetch(admin: &Admin, topics: &[TopicInfo], notes: &mut Notes) -> Option<Copies> {
         if topics.len() < 2 {
             return None;
         }
         let leaders =
             BTreeSet::from_iter(topics.iter().flat_map(|topic| &topic.partitions).filter_map(|one| one.leader));
         let mut calls = Vec::new();
-        for node in leaders {
-            calls.push(timeout(RESPONSE_TIMEOUT, thalweg_calls::topic_copies(admin, node)));
+        for node in &leaders {
+            calls.push(timeout(RESPONSE_TIMEOUT, thalweg_calls::topic_copies(admin, *node)));
         }
-        join_all(calls).await.into_iter().map(|report| report.ok()?.ok()?).collect::<Option<_>>().map(Copies)
+        let mut reports = Vec::new();
+        for (node, response) in leaders.iter().zip(join_all(calls).await) {
+            let cause = match response {
+                Ok(Ok(report)) => {
+                    reports.push(report?);
+                    continue;
+                }
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => "it does not respond".to_owned(),
+            };
+            notes.push(format!("any uploads and links of broker {node} are not shown: {cause}"));
+        }
+        Some(Copies(reports))
     }
 
     fn tiers(&self, topic: &str) -> Tiers {

@@ -29,8 +29,8 @@ impl Tiers {
                 Err(_) => failures.push(format!("the uploads of broker {node} are not shown: it does not respond")),
             }
         }
-        // Otherwise nothing suggests that the topic is tiered.
-        if !tiers.is_empty() {
+        // An answer without partitions shows that the topic is not tiered.
+        if !tiers.is_empty() || failures.len() == leaders.len() {
             notes.extend(failures);
         }
         Tiers(tiers)

@@ -52,11 +52,16 @@ impl Explain {
 
         let mut table = Table::new(&["AGO", "EVENT"]);
         let shown_count = if self.output.format.is_wide() { timeline.len() } else { EVENTS_SHOWN };
+        let hidden_count = timeline.len().saturating_sub(shown_count);
         for one in timeline.into_iter().take(shown_count) {
             table.row(vec![time::span(one.event.age_ms), one.summary]);
         }
         print_line("")?;
-        table.print()
+        table.print()?;
+        if hidden_count > 0 {
+            note(&format!("{hidden_count} more event(s); --format wide shows all"));
+        }
+        Ok(())
     }
 }
 

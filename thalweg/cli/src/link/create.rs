@@ -114,6 +114,7 @@ pub(super) async fn wait_for_topics(client: &Client, name: &str, plan: &LinkPlan
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+    note(&format!("not all topics are known to exist here yet; `thalweg link status {name}` shows them"));
 }
 
 fn print_plan(plan: &LinkPlan) -> Result<(), Failure> {

@@ -72,9 +72,8 @@ impl Promote {
                 .map(|IgnoredAny| ());
         }
         let copied: Vec<&TopicStatus> = chosen.into_iter().filter(|topic| topic.is_copied()).collect();
-        for repeat in promotion.repeats(&status).filter(|_| !copied.is_empty()).take(SHOWN_MAX) {
-            note(&format!("so far, {}", repeat_line(repeat)));
-        }
+        let repeats = promotion.repeats(&status).filter(|_| !copied.is_empty());
+        note_first("so far,", &Vec::from_iter(repeats.map(repeat_line)));
         let ends_copying = !copied.is_empty() || (status.topics.is_empty() && !status.is_finished());
         let mut losses = (self.force && ends_copying).then(|| Losses::of(&status, &copied));
         if let Some(losses) = &losses {
@@ -88,7 +87,7 @@ impl Promote {
             return Err(promotion.failure_of(failed));
         } else if ends_copying {
             promotion.check_all_linked(&status)?;
-            promotion.missing(&status).iter().take(SHOWN_MAX).for_each(|line| note(&format!("missing so far: {line}")));
+            note_first("missing so far:", &promotion.missing(&status));
             self.confirm.ask_if_typed(&[format!(
                 "This ends the copying of {} topic(s). Records that reach the source afterwards do not arrive here.",
                 copied.len()
@@ -326,6 +325,13 @@ fn waits(status: &LinkStatus, waiting: &[&TopicStatus]) -> Vec<String> {
     shown
         .chain((waiting.len() > SHOWN_MAX).then(|| format!("{} more topics wait", waiting.len() - SHOWN_MAX)))
         .collect()
+}
+
+fn note_first(heading: &str, lines: &[String]) {
+    lines.iter().take(SHOWN_MAX).for_each(|line| note(&format!("{heading} {line}")));
+    if lines.len() > SHOWN_MAX {
+        note(&format!("and {} more like these", lines.len() - SHOWN_MAX));
+    }
 }
 
 fn repeat_line(RepeatedJobs { group, topic, count_max }: &RepeatedJobs) -> String {

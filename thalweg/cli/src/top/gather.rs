@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use thalweg_admin::Notes;
 use thalweg_admin::commands::Commands;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::gaps::{Gaps, NOT_READ};
@@ -45,13 +46,15 @@ impl Gatherer {
         let health = examine(&admin, &Commands::default()).await?;
         let mut counts = Counts { at: started, topics: BTreeMap::new(), groups: BTreeMap::new() };
         self.gaps = Gaps::default();
-        let topics = self.topics(&cluster, &mut counts).await?;
+        let mut missing = Notes::new();
+        let topics = self.topics(&cluster, &mut counts, &mut missing).await?;
         let groups = self.groups(&mut counts).await?;
+        missing.extend(self.gaps.undated_note());
         let picture = Picture {
             cluster_id: cluster.cluster_id.clone().unwrap_or_default(),
             broker_count: cluster.brokers.len(),
             troubles: [health.problems(), self.gaps.notes(NOT_READ)].concat(),
-            warnings: health.warnings.into_iter().map(|fault| fault.problem).chain(self.gaps.undated_note()).collect(),
+            warnings: health.warnings.into_iter().map(|fault| fault.problem).chain(missing).collect(),
             topics,
             groups,
             took_ms: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
@@ -60,7 +63,12 @@ impl Gatherer {
         Ok(picture)
     }
 
-    async fn topics(&mut self, cluster: &Metadata, counts: &mut Counts) -> Result<Vec<TopicRow>, Failure> {
+    async fn topics(
+        &mut self,
+        cluster: &Metadata,
+        counts: &mut Counts,
+        notes: &mut Notes,
+    ) -> Result<Vec<TopicRow>, Failure> {
         let mut led = BTreeSet::new();
         for topic in cluster.topics.values().filter(|topic| !topic.is_internal) {
             for partition in topic.partitions.iter().filter(|partition| partition.leader.is_some()) {
@@ -68,7 +76,7 @@ impl Gatherer {
             }
         }
         let logs = self.gaps.logs(&self.client, &led, Isolation::ReadUncommitted).await?;
-        let sizes = self.sizes(cluster).await;
+        let sizes = self.sizes(cluster, notes).await;
 
         let mut by_topic: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         logs.iter().for_each(|(tp, log)| by_topic.entry(tp.topic.as_str()).or_default().push(log));
@@ -96,11 +104,14 @@ impl Gatherer {
         Ok(rows)
     }
 
-    /// One copy of each record, as its leader has it; of brokers that do not answer nothing.
-    async fn sizes(&self, cluster: &Metadata) -> BTreeMap<String, u64> {
+    /// One copy of each record, as its leader has it. `notes` gets the brokers that do not answer.
+    async fn sizes(&self, cluster: &Metadata, notes: &mut Notes) -> BTreeMap<String, u64> {
         let mut sizes: BTreeMap<String, u64> = BTreeMap::new();
         for node in cluster.brokers.keys() {
-            let dirs = self.client.admin().log_dirs(*node).await.unwrap_or_default();
+            let dirs = self.client.admin().log_dirs(*node).await.unwrap_or_else(|error| {
+                notes.push(format!("the sizes leave out broker {node}: {error}"));
+                Vec::new()
+            });
             for (tp, size) in dirs.into_iter().flat_map(|dir| dir.partitions) {
                 let topic = cluster.topic(tp.topic.as_str());
                 let leader = topic.and_then(|topic| topic.partition(tp.partition.0)).and_then(|p| p.leader);

@@ -27,7 +27,7 @@ pub(crate) struct Top {
     /// Refresh interval, in seconds or as 500ms
     #[arg(short, long, default_value = "2s", value_name = "DURATION", value_parser = thalweg_common::values::timeout)]
     interval: Duration,
-    /// Print one snapshot and exit; the default if stdout is not a terminal
+    /// Print one snapshot with the rates of one interval, and exit; the default if stdout is not a terminal
     #[arg(long)]
     once: bool,
     #[command(flatten)]
@@ -40,9 +40,10 @@ impl Top {
         let mut gatherer = Gatherer::new(client);
         let interval = self.interval;
         // Rates need two looks.
+        let began = tokio::time::Instant::now();
         let mut view = View::new(gatherer.look().await?);
         if self.once || !io::stdout().is_terminal() {
-            tokio::time::sleep(interval).await;
+            tokio::time::sleep_until(began + interval).await;
             view.take(gatherer.look().await?);
             print_line(&screen::as_text(&view, TEXT_COLUMNS, TEXT_ROWS))?;
             return gatherer.gaps.check(NOT_READ);

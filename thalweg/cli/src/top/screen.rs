@@ -56,6 +56,10 @@ fn trouble_lines(view: &View, width: usize) -> Vec<Line<'static>> {
         let parts = [first, rest].into_iter().filter(|part| !part.is_empty());
         lines.extend(parts.map(|part| Line::styled(part.to_owned(), style)));
     }
+    let count = view.picture.troubles.len() + view.picture.warnings.len();
+    if count > TROUBLES_MAX {
+        lines.push(Line::raw(format!("and {} more; see `thalweg cluster health`", count - TROUBLES_MAX)));
+    }
     lines
 }
 
@@ -97,7 +101,8 @@ fn draw_topics(frame: &mut Frame, view: &View, area: Rect) {
     let rows = view.picture.topics.iter().skip(view.offsets[0]).map(row);
     let widths = [Constraint::Fill(1), N, N, N, N, Constraint::Length(14)];
     let heading = ["TOPIC", "PARTITIONS", "RECORDS", "SIZE", "RECORDS/S", "BYTES/S"];
-    frame.render_widget(table(rows, &widths, &heading, "topics", view.pane == Pane::Topics), area);
+    let title = title("topics", view.picture.topics.len(), view.offsets[0], area);
+    frame.render_widget(table(rows, &widths, &heading, title, view.pane == Pane::Topics), area);
 }
 
 fn draw_groups(frame: &mut Frame, view: &View, area: Rect) {
@@ -116,14 +121,25 @@ fn draw_groups(frame: &mut Frame, view: &View, area: Rect) {
     let rows = view.picture.groups.iter().skip(view.offsets[1]).map(row);
     let widths = [Constraint::Fill(1), Constraint::Length(20), N, N, N, N];
     let heading = ["GROUP", "STATE", "MEMBERS", "LAG", "TIME-LAG", "COMMITS/S"];
-    frame.render_widget(table(rows, &widths, &heading, "groups", view.pane == Pane::Groups), area);
+    let title = title("groups", view.picture.groups.len(), view.offsets[1], area);
+    frame.render_widget(table(rows, &widths, &heading, title, view.pane == Pane::Groups), area);
+}
+
+/// Says how many rows are shown, unless all are.
+fn title(name: &str, count: usize, skipped_count: usize, area: Rect) -> String {
+    // Two borders and the heading.
+    let room = usize::from(area.height.saturating_sub(3));
+    match count.saturating_sub(skipped_count).min(room) {
+        shown if shown < count => format!("{name} ({shown} of {count})"),
+        _ => name.to_owned(),
+    }
 }
 
 fn table<'a>(
     rows: impl Iterator<Item = Row<'a>>,
     widths: &[Constraint],
     heading: &[&'a str],
-    title: &'a str,
+    title: String,
     is_chosen: bool,
 ) -> Table<'a> {
     let cells = heading.iter().enumerate().map(|(i, text)| {
@@ -212,8 +228,18 @@ mod tests {
         view.picture.troubles = (0..9).map(|i| format!("trouble {i}")).collect();
         let text = as_text(&view, 100, 24);
         assert!(text.contains("9 problem(s)") && text.contains("trouble 4") && !text.contains("trouble 5"), "{text}");
+        assert!(text.contains("and 5 more"), "{text}");
         view.fail("nothing listens");
         assert!(as_text(&view, 100, 24).contains("not answering: nothing listens"));
+    }
+
+    #[test]
+    fn a_table_that_does_not_fit_says_how_much_it_shows() {
+        let mut view = view();
+        view.picture.groups = Vec::from_iter((0..50).flat_map(|_| self::view().picture.groups));
+        let text = as_text(&view, 120, 40);
+        assert!(text.contains(&format!("groups ({} of 50)", text.matches("billing").count())), "{text}");
+        assert!(!text.contains("topics ("), "{text}");
     }
 
     #[test]
