@@ -2,10 +2,10 @@
 
 mod bad_input;
 mod connections;
+mod jobs;
 mod large_requests;
 mod memory;
 mod memory_budget;
 mod open_files;
-mod request_counts;
 mod resources;
 mod scale;

@@ -1,0 +1,43 @@
+//! The requests of a command or a console page grow with the brokers, and not with the topics, partitions or groups.
+
+use std::thread;
+
+use super::{jobs, measure_all};
+
+/// Goal: no job sends a request for each topic, partition, group or transactional id. Method: the same jobs on a small and a
+/// large cluster, counted by the broker.
+#[test]
+fn no_command_or_page_sends_more_requests_to_a_larger_cluster() {
+    let (small, large) = thread::scope(|scope| {
+        let small = scope.spawn(|| measure_all(SMALL, 2));
+        let large = measure_all(LARGE, 2);
+        (small.join().unwrap(), large)
+    });
+    assert!(large.iter().any(|one| one.requests.contains_key(r#"{api="Produce"}"#)), "nothing is counted");
+
+    let mut faults = Vec::new();
+    for ((job, small), large) in jobs().iter().zip(small).zip(large) {
+        // A job that waits polls, and commits what it has done so far.
+        let allowed = f64::from(LARGE - SMALL) / 2.0 + POLLS_PER_SECOND * large.seconds;
+        for (api, count) in &large.requests {
+            let before = small.requests.get(api).copied().unwrap_or(0.0);
+            let is_for_each = ONE_FOR_EACH.iter().any(|(end, name)| job.line.ends_with(end) && api.contains(name));
+            if count - before > allowed + if is_for_each { f64::from(LARGE - SMALL) } else { 0.0 } {
+                faults.push(format!("{}: {before} and then {count} of {api}", job.line));
+            }
+        }
+        faults.extend(small.failure.or(large.failure));
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+/// The end of a job's line, and the API that it calls once for each item.
+const ONE_FOR_EACH: [(&str, &str); 2] = [
+    // Kafka's protocol takes one group in a commit.
+    ("--to-earliest --execute", "OffsetCommit"),
+    // A producer looks up each topic at its first record, so that it does not write by outdated metadata.
+    ("topic replay letters", "Metadata"),
+];
+const SMALL: i32 = 2;
+const LARGE: i32 = 62;
+const POLLS_PER_SECOND: f64 = 5.0;
