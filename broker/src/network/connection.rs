@@ -415,9 +415,9 @@ impl Connection {
     /// `acks=0` are never dropped, because their client does not send them again.
     async fn wait_for_room(&mut self, delayed: Vec<Delayed>, deadline: Instant) -> Result<(), Ended> {
         let may_drop = delayed.iter().flat_map(|one| &one.appends).all(|one| one.required != RequiredAcks::None);
-        let (services, appended) = (Arc::clone(&self.services), Notify::new());
+        let (services, peer, appended) = (Arc::clone(&self.services), self.info.peer, Notify::new());
         let appending = async {
-            push_back::append_delayed(&services, delayed).await;
+            push_back::append_delayed(&services, peer, delayed).await;
             appended.notify_one();
             Ok::<(), Ended>(())
         };

@@ -5,6 +5,7 @@
 //! pause each other's fetches.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use thalweg_inspect::obstacles::Resource;
@@ -55,7 +56,7 @@ pub(super) async fn append_admitted(
             waiting.append(&mut appends);
         } else {
             attach(reservation, &mut appends);
-            services.workers().append(appends).await;
+            append(services, cx.connection.peer, appends).await;
         }
         if !waiting.is_empty() {
             delayed.push(Delayed { budget, admitted: admitted.unwrap_or_default(), appends: waiting });
@@ -65,12 +66,12 @@ pub(super) async fn append_admitted(
 }
 
 /// Appends each partition's batches when their turn comes, so that none keeps its share while another waits for followers.
-pub(super) async fn append_delayed(services: &Services, delayed: Vec<Delayed>) {
+pub(super) async fn append_delayed(services: &Services, peer: SocketAddr, delayed: Vec<Delayed>) {
     let directories = delayed.into_iter().map(|Delayed { budget, admitted, mut appends }| async move {
         let began = Instant::now();
         loop {
             let waiting = take_waiting(&mut appends);
-            append_in_turns(services, &budget, std::mem::replace(&mut appends, waiting)).await;
+            append_in_turns(services, peer, &budget, std::mem::replace(&mut appends, waiting)).await;
             if appends.is_empty() {
                 return;
             }
@@ -131,7 +132,7 @@ fn take_waiting(appends: &mut Vec<Append>) -> Vec<Append> {
 }
 
 /// Reserves the disk's budget piece by piece, so that a request of any size exceeds the budget by little.
-async fn append_in_turns(services: &Services, budget: &Arc<DirBudget>, mut appends: Vec<Append>) {
+async fn append_in_turns(services: &Services, peer: SocketAddr, budget: &Arc<DirBudget>, mut appends: Vec<Append>) {
     while !appends.is_empty() {
         let mut bytes = 0;
         let fitting = appends.iter().take_while(|append| {
@@ -145,8 +146,18 @@ async fn append_in_turns(services: &Services, budget: &Arc<DirBudget>, mut appen
             let reservation = budget.reserve(bytes_of(&piece)).await;
             attach(Some(reservation), &mut piece);
         }
-        services.workers().append(piece).await;
+        append(services, peer, piece).await;
     }
+}
+
+/// `appends` are for one directory.
+async fn append(services: &Services, peer: SocketAddr, appends: Vec<Append>) {
+    if let Some(first) = appends.first() {
+        let by_topic = appends.chunk_by(|a, b| a.partition.topic_id == b.partition.topic_id);
+        let writes = by_topic.map(|batches| (batches[0].partition.topic_id, bytes_of(batches)));
+        services.flushers.count_writes(&first.partition.dir, peer, writes);
+    }
+    services.workers().append(appends).await;
 }
 
 fn has_budgeted(appends: &[Append]) -> bool {

@@ -264,10 +264,10 @@ impl WorkerState {
         let Some(writer) = self.writers.get_mut(&number) else { return };
         if let Some(ticket) = writer.wanted_flush(now) {
             let owner = Arc::clone(handle) as Arc<dyn FlushOwner>;
-            let partition = writer.partition();
+            let (partition, is_awaited) = (writer.partition(), writer.replica().is_move_planned());
             self.env.flushers.submit(
                 &partition.dir,
-                Flush { number, topic_id: partition.topic_id, syncs: writer.syncs, ticket, owner },
+                Flush { number, topic_id: partition.topic_id, syncs: writer.syncs, is_awaited, ticket, owner },
             );
         } else if let Some(due) = writer.flush_due() {
             self.due.insert((due, number));

@@ -226,6 +226,10 @@ impl PartitionWriter {
             return;
         }
 
+        if registration.has_successor && self.flush_under_way {
+            self.env.flushers.hurry(&self.partition.dir, self.partition.number);
+        }
+
         let is_arriving = registration.adding.contains(&node) && !registration.isr.contains(&node);
         match self.replica.registered(now, registration) {
             Change::Nothing if self.tiering.is_none() => return,

@@ -3,17 +3,22 @@
 //! The journal writes the bytes twice and saves a sync. While its commits are quick, it takes all small flushes. While they queue, the
 //! disk's bandwidth is the limit. The flushes of busy topics then wait in a backlog, where they grow with their logs. Segment syncs take
 //! the large ones, and each commit takes a few of the others. [`Balance`] sets the two shares by what the disk writes.
+//!
+//! A backlog of many logs asks the directory's budget for room to grow, unless a light producer waits in it (J7).
 
 mod balance;
 #[cfg(test)]
 mod tests;
+mod traffic;
 
-use std::collections::{BTreeMap, VecDeque};
+use core::net::SocketAddr;
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use thalweg_model::{MonoTime, TopicId};
 
 use self::balance::{Balance, Measurement, Split};
+use self::traffic::Traffic;
 
 /// A flush that has not begun.
 pub(crate) trait Pending {
@@ -22,6 +27,8 @@ pub(crate) trait Pending {
     fn topic(&self) -> TopicId;
     /// Its topic postpones syncs, so no producer waits for it.
     fn is_late(&self) -> bool;
+    /// A planned change of leader holds its partition's producers until it ends.
+    fn is_awaited(&self) -> bool;
 }
 
 /// Invariant: while the backlog is not empty, the journal thread commits, or a sync from the backlog is under way.
@@ -32,8 +39,16 @@ pub(crate) struct FlushRoute<T> {
     balance: Balance,
     /// The oldest first, each with its size when it joined.
     backlog: VecDeque<(T, usize)>,
+    /// Its greatest length in the last seconds. A producer's large request fills it, and its next one may come only when it is empty.
+    backlog_peak_count: usize,
     /// The segment syncs from the backlog that have not ended.
     sync_count: usize,
+    /// Their size when they were chosen.
+    sync_bytes: usize,
+    /// As of the last measurement.
+    may_grow: bool,
+    /// From before flushes began to queue. Later commits also wait behind the syncs.
+    idle_commit_time: Duration,
     queue: Queue,
     window: Option<Window>,
     traffic: Traffic,
@@ -70,21 +85,17 @@ struct Window {
     served_count: usize,
 }
 
-/// The recently flushed bytes, while flushes queue.
-#[derive(Debug, Default)]
-struct Traffic {
-    by_topic: BTreeMap<TopicId, u64>,
-    bytes: u64,
-    quiet_bytes: u64,
-}
-
 impl<T: Pending> FlushRoute<T> {
     pub(crate) fn new() -> FlushRoute<T> {
         FlushRoute {
             split: Split::JOURNAL_ONLY,
             balance: Balance::new(),
             backlog: VecDeque::new(),
+            backlog_peak_count: 0,
             sync_count: 0,
+            sync_bytes: 0,
+            may_grow: false,
+            idle_commit_time: Duration::ZERO,
             queue: Queue::default(),
             window: None,
             traffic: Traffic::default(),
@@ -97,16 +108,44 @@ impl<T: Pending> FlushRoute<T> {
         if flush.is_late() && bytes >= SYNC_BYTES_MIN {
             return Route::Segment;
         }
-        if !self.is_journal_only() && !self.traffic.count_flush(flush.topic(), bytes as u64) {
-            return Route::Backlog;
+        if !self.is_journal_only() {
+            return if self.passes_backlog(flush, bytes) { Route::Journal } else { Route::Backlog };
         }
         // While few logs are flushing, their syncs run in parallel and none waits, so only small flushes gain from the journal.
         let bytes_max = SMALL_BYTES.saturating_mul(flush_count / THREAD_COUNT).clamp(SMALL_BYTES, LARGE_BYTES);
         if bytes <= bytes_max { Route::Journal } else { Route::Segment }
     }
 
+    /// Counts a flush that the journal cannot take. Returns whether its sync goes before those that wait for a thread.
+    pub(crate) fn choose_turn(&mut self, flush: &T) -> bool {
+        if self.is_journal_only() || flush.is_late() {
+            flush.is_awaited()
+        } else {
+            self.passes_backlog(flush, flush.bytes())
+        }
+    }
+
     pub(crate) fn join_backlog(&mut self, flush: T, bytes: usize) {
         self.backlog.push_back((flush, bytes));
+        self.backlog_peak_count = self.backlog_peak_count.max(self.backlog.len());
+    }
+
+    /// Takes out a flush that has become awaited. The caller syncs its segment.
+    pub(crate) fn leave_backlog(&mut self, is_wanted: impl Fn(&T) -> bool) -> Option<T> {
+        let index = self.backlog.iter().position(|(flush, _)| is_wanted(flush))?;
+        self.backlog.remove(index).map(|(flush, _)| flush)
+    }
+
+    /// The connection from `peer` appends so many bytes to each topic.
+    pub(crate) fn produced(&mut self, now: MonoTime, peer: SocketAddr, writes: impl Iterator<Item = (TopicId, u64)>) {
+        if self.window.is_some() {
+            writes.for_each(|(topic, bytes)| self.traffic.count_write(now, peer, topic, bytes));
+        }
+    }
+
+    /// The unsynced bytes with which the flushes of the backlog are too large for the journal.
+    pub(crate) fn wanted_bytes(&self) -> u64 {
+        if self.may_grow { (self.backlog_peak_count * LARGE_BYTES) as u64 } else { 0 }
     }
 
     pub(crate) fn has_backlog(&self) -> bool {
@@ -119,12 +158,16 @@ impl<T: Pending> FlushRoute<T> {
     }
 
     /// The oldest flushes that are worth a sync of their segments, if more syncs may begin. One thread writes them out together, so
-    /// that they share a write of the file system's log.
-    pub(crate) fn next_syncs(&mut self) -> Vec<T> {
+    /// that they share a write of the file system's log. Their size must come back in [`SegmentSyncs::backlog_bytes`].
+    pub(crate) fn next_syncs(&mut self) -> Option<(Vec<T>, usize)> {
+        if self.sync_bytes >= self.in_flight_bytes_max() {
+            return None;
+        }
         let count_max = self.split.sync_count_max.saturating_sub(self.sync_count).min(GROUP_COUNT_MAX);
-        let taken = self.take(count_max, GROUP_BYTES, |bytes| bytes >= SYNC_BYTES_MIN);
+        let (taken, bytes) = self.take(count_max, GROUP_BYTES, |bytes| bytes >= SYNC_BYTES_MIN);
         self.sync_count += taken.len();
-        taken
+        self.sync_bytes += bytes;
+        (!taken.is_empty()).then_some((taken, bytes))
     }
 
     /// Whether [`FlushRoute::next_commit`] would return a flush.
@@ -135,12 +178,17 @@ impl<T: Pending> FlushRoute<T> {
     /// Gives the whole backlog to the next commit.
     pub(crate) fn end_backlog(&mut self) {
         (self.split, self.window, self.traffic) = (Split::JOURNAL_ONLY, None, Traffic::default());
+        (self.may_grow, self.backlog_peak_count) = (false, 0);
     }
 
-    /// The flushes of the backlog for the next commit. With the journal alone that is all of them, also those that are too large for it.
+    /// The flushes of the backlog for the next commit. With the journal alone they include those that are too large for it.
     pub(crate) fn next_commit(&mut self) -> Vec<T> {
         let takes_all = self.is_journal_only();
-        self.take(usize::MAX, self.split.commit_bytes, |bytes| takes_all || bytes <= LARGE_BYTES)
+        let bytes_max = match self.window {
+            Some(_) => self.split.commit_bytes.min(2 * self.in_flight_bytes_max()),
+            None => usize::MAX,
+        };
+        self.take(usize::MAX, bytes_max, |bytes| takes_all || bytes <= LARGE_BYTES).0
     }
 
     /// A commit has ended. `written_bytes`: all that the directory's files have brought to the disk so far.
@@ -163,8 +211,9 @@ impl<T: Pending> FlushRoute<T> {
         if let Some(window) = &mut self.window {
             window.direct_bytes += syncs.bytes as u64;
         }
-        if syncs.is_from_backlog {
+        if let Some(bytes) = syncs.backlog_bytes {
             self.sync_count -= syncs.count;
+            self.sync_bytes -= bytes;
             if self.has_backlog() {
                 self.queue.note(now, syncs.took, true);
             }
@@ -172,8 +221,12 @@ impl<T: Pending> FlushRoute<T> {
         }
     }
 
-    /// Takes the oldest flushes of a fitting size, until they reach `count_max` or `bytes_max`.
-    fn take(&mut self, count_max: usize, bytes_max: usize, fits: impl Fn(usize) -> bool) -> Vec<T> {
+    fn passes_backlog(&mut self, flush: &T, bytes: usize) -> bool {
+        self.traffic.count_flush(flush.topic(), bytes as u64) || flush.is_awaited()
+    }
+
+    /// Takes the oldest flushes of a fitting size, until they reach `count_max` or `bytes_max`. Also returns their size.
+    fn take(&mut self, count_max: usize, bytes_max: usize, fits: impl Fn(usize) -> bool) -> (Vec<T>, usize) {
         let (mut taken, mut taken_bytes, mut index) = (Vec::new(), 0, 0);
         while taken.len() < count_max && taken_bytes < bytes_max && index < SCAN_COUNT.min(self.backlog.len()) {
             let bytes = self.backlog[index].0.bytes();
@@ -188,7 +241,13 @@ impl<T: Pending> FlushRoute<T> {
         if let Some(window) = &mut self.window {
             window.served_count += taken.len();
         }
-        taken
+        (taken, taken_bytes)
+    }
+
+    /// Enough to keep the disk busy. Every other sync on it, such as that of an offset commit, waits behind these bytes.
+    fn in_flight_bytes_max(&self) -> usize {
+        let time = IN_FLIGHT_TIME + 4 * self.idle_commit_time;
+        self.balance.bytes_in(time).max(GROUP_BYTES)
     }
 
     fn is_journal_only(&self) -> bool {
@@ -198,7 +257,7 @@ impl<T: Pending> FlushRoute<T> {
     /// Ends the measurement if it is due, and sets the split for the next.
     fn review(&mut self, now: MonoTime, written_bytes: u64) {
         match &self.window {
-            None if self.queue.is_present(now) => {}
+            None if self.queue.is_present(now) => self.idle_commit_time = self.queue.base_time.unwrap_or_default(),
             None => return,
             Some(_) if self.queue.is_gone(now) => return self.end_backlog(),
             Some(window) if now.since(window.began) < WINDOW_TIME => return,
@@ -216,7 +275,9 @@ impl<T: Pending> FlushRoute<T> {
             }
         }
         self.split = self.balance.split(now);
-        self.traffic.decay();
+        self.may_grow = !self.traffic.find_light_producer_in_backlog(now) && !self.is_journal_only();
+        self.backlog_peak_count = self.backlog.len().max(self.backlog_peak_count * 7 / 8);
+        self.traffic.decay(now);
         self.window = Some(Window { began: now, written_bytes, journaled_bytes: 0, direct_bytes: 0, served_count: 0 });
     }
 }
@@ -236,7 +297,8 @@ pub(crate) struct SegmentSyncs {
     pub count: usize,
     pub bytes: usize,
     pub took: Duration,
-    pub is_from_backlog: bool,
+    /// The size that [`FlushRoute::next_syncs`] gave; `None` if they came by another route.
+    pub backlog_bytes: Option<usize>,
 }
 
 impl Queue {
@@ -267,36 +329,14 @@ impl Queue {
     }
 }
 
-impl Traffic {
-    /// Returns whether the topic is quiet. The threshold falls as quiet topics near an eighth of the traffic, so the
-    /// quietest always pass.
-    fn count_flush(&mut self, topic: TopicId, bytes: u64) -> bool {
-        let is_quiet = self.add(topic, bytes) < (self.bytes / 8).saturating_sub(self.quiet_bytes) / 8;
-        self.quiet_bytes += if is_quiet { bytes } else { 0 };
-        is_quiet
-    }
-
-    /// Returns the topic's bytes.
-    fn add(&mut self, topic: TopicId, bytes: u64) -> u64 {
-        self.bytes += bytes;
-        *self.by_topic.entry(topic).and_modify(|own| *own += bytes).or_insert(bytes)
-    }
-
-    fn decay(&mut self) {
-        (self.bytes, self.quiet_bytes) = (self.bytes / 2, self.quiet_bytes / 2);
-        self.by_topic.retain(|_, bytes| {
-            *bytes /= 2;
-            *bytes > 0
-        });
-    }
-}
-
 /// A disk serves many syncs at a time faster than one after another (REPLICATION G1).
 pub(crate) const THREAD_COUNT: usize = 16;
 
 const GROUP_COUNT_MAX: usize = 8;
 /// Larger syncs gain little from a group, and more bytes in flight would delay the quiet topics' commits.
 const GROUP_BYTES: usize = 256 << 10;
+
+const IN_FLIGHT_TIME: Duration = Duration::from_millis(30);
 
 const SMALL_BYTES: usize = 32 << 10;
 /// The journal takes no larger flush.

@@ -11,11 +11,10 @@ use thalweg_model::MonoTime;
 /// While the budget is full, light clients write on a credit, and the others take turns with equal bytes. `T` wakes one that waits.
 #[derive(Debug)]
 pub(crate) struct SyncBudget<T> {
+    /// What the disk syncs in the target time.
     limit_bytes: u64,
     /// What a full budget adds to the time until a write is synced.
     queue_time: Duration,
-    /// The factor by which one round can raise the limit, if the disk has shown that it syncs that much in time.
-    growth_max: u64,
     counts: Counts,
     /// Admitted, and not yet written.
     reserved_bytes: u64,
@@ -36,6 +35,8 @@ pub(crate) struct Counts {
     pub unsynced_bytes: u64,
     /// Since the start.
     pub synced_bytes: u64,
+    /// The room that a backlog of many logs needs, so that its flushes become large (REPLICATION J7).
+    pub wanted_bytes: u64,
 }
 
 /// A place in the queue. Source: self-clocked fair queueing (Golestani, 1994).
@@ -66,7 +67,6 @@ impl<T> SyncBudget<T> {
         SyncBudget {
             limit_bytes: FIRST_LIMIT_BYTES,
             queue_time: QUEUE_TIME,
-            growth_max: 1,
             counts: Counts::default(),
             reserved_bytes: 0,
             round: None,
@@ -81,12 +81,12 @@ impl<T> SyncBudget<T> {
 
     /// For logs that postpone their syncs. No producer waits for those, so they may queue longer and grow larger.
     pub(crate) fn for_late_syncs() -> SyncBudget<T> {
-        SyncBudget { growth_max: LATE_GROWTH_MAX, queue_time: LATE_QUEUE_TIME, ..SyncBudget::new() }
+        SyncBudget { queue_time: LONG_QUEUE_TIME, ..SyncBudget::new() }
     }
 
     /// Reserves `bytes` unless the client must wait. `recent` includes them.
     pub(crate) fn try_reserve(&mut self, bytes: u64, recent: &RecentBytes) -> bool {
-        if !self.queue.is_empty() || self.used_bytes() + bytes > self.limit_bytes {
+        if !self.queue.is_empty() || self.used_bytes() + bytes > self.room_bytes() {
             // The threshold falls with the credit, so the lightest clients always find some left.
             if recent.bytes.max(bytes) > self.light_credit_bytes / 4 {
                 return false;
@@ -107,7 +107,7 @@ impl<T> SyncBudget<T> {
 
     /// The next waiter that may write; its bytes are reserved.
     pub(crate) fn next_admitted(&mut self) -> Option<T> {
-        let is_full = self.used_bytes() >= self.limit_bytes;
+        let is_full = self.used_bytes() >= self.room_bytes();
         let first = self.queue.first_entry().filter(|first| !is_full || first.get().0 <= self.queue_credit_bytes)?;
         let (turn, (bytes, waiter)) = first.remove_entry();
         self.served_position = turn.position;
@@ -125,7 +125,7 @@ impl<T> SyncBudget<T> {
 
     /// A follower that catches up leaves half of the budget to the writes that clients wait for.
     pub(crate) fn has_room_for_follower(&self, is_behind: bool) -> bool {
-        self.used_bytes() < if is_behind { self.limit_bytes / 2 } else { self.limit_bytes }
+        self.used_bytes() < if is_behind { self.room_bytes() / 2 } else { self.room_bytes() }
     }
 
     pub(crate) fn has_waiters(&self) -> bool {
@@ -163,19 +163,34 @@ impl<T> SyncBudget<T> {
 
     fn adjust(&mut self, peak_bytes: u64, synced_bytes: u64, took: Duration) {
         self.base_time = if peak_bytes <= 3 * LIMIT_BYTES_MIN { took } else { self.base_time.min(took) };
-        // A write waits for the sync under way and then for its own, however few bytes there are.
-        let target = (self.queue_time + 2 * self.base_time).min(TARGET_TIME_MAX);
-        let fitting = |bytes: u64| {
-            u64::try_from(u128::from(bytes) * target.as_nanos() / took.as_nanos().max(1)).unwrap_or(u64::MAX)
-        };
-        if took > target {
+        let target = self.target_time(self.queue_time);
+        let fitting = |bytes| scaled(bytes, target, took);
+        // With room for a backlog every round is late, so only its rate counts.
+        let has_kept_rate = self.room_bytes() > self.limit_bytes && fitting(peak_bytes) >= self.limit_bytes;
+        if took > target && !has_kept_rate {
             self.limit_bytes = fitting(peak_bytes).clamp(LIMIT_BYTES_MIN, self.limit_bytes);
         } else if peak_bytes >= self.limit_bytes / 2 {
             // The peak may include bytes that the round has not synced, so only those that it has allow a large step.
-            let proven = fitting(synced_bytes).min(self.limit_bytes.saturating_mul(self.growth_max));
+            let proven = fitting(synced_bytes).min(self.limit_bytes.saturating_mul(GROWTH_MAX));
             let most = proven.max(self.limit_bytes + self.limit_bytes / 2);
             self.limit_bytes = fitting(peak_bytes).clamp(self.limit_bytes, most);
         }
+    }
+
+    /// A write waits for the sync under way and then for its own, however few bytes there are.
+    fn target_time(&self, queue_time: Duration) -> Duration {
+        (queue_time + 2 * self.base_time).min(TARGET_TIME_MAX)
+    }
+
+    /// The limit, or more for a backlog.
+    fn room_bytes(&self) -> u64 {
+        let wanted_bytes = self.counts.wanted_bytes;
+        if wanted_bytes <= self.limit_bytes {
+            return self.limit_bytes;
+        }
+        let most = scaled(self.limit_bytes, self.target_time(LONG_QUEUE_TIME), self.target_time(self.queue_time));
+        // Flushes that stay too small for a sync of their segments would only wait longer.
+        if most < wanted_bytes / 16 { self.limit_bytes } else { wanted_bytes.min(most) }
     }
 
     fn used_bytes(&self) -> u64 {
@@ -194,6 +209,11 @@ impl RecentBytes {
     }
 }
 
+/// What a disk syncs in `time`, if `bytes` take it `took`.
+fn scaled(bytes: u64, time: Duration, took: Duration) -> u64 {
+    u64::try_from(u128::from(bytes) * time.as_nanos() / took.as_nanos().max(1)).unwrap_or(u64::MAX)
+}
+
 /// How long a request may wait for room. The rest of its timeout is for the sync under way and its own.
 pub(crate) fn admission_time(timeout: Duration) -> Duration {
     timeout.saturating_sub(2 * TARGET_TIME_MAX).clamp(timeout / 4, timeout / 2)
@@ -202,9 +222,10 @@ pub(crate) fn admission_time(timeout: Duration) -> Duration {
 const FIRST_LIMIT_BYTES: u64 = 4 << 20;
 const LIMIT_BYTES_MIN: u64 = 1 << 20;
 const QUEUE_TIME: Duration = Duration::from_millis(250);
-const LATE_QUEUE_TIME: Duration = Duration::from_secs(1);
-/// Large, because the limit grows only once for each postponed sync.
-const LATE_GROWTH_MAX: u64 = 4;
+/// For postponed syncs, and at most for a backlog.
+const LONG_QUEUE_TIME: Duration = Duration::from_secs(1);
+/// The factor by which one round can raise the limit, if the disk has shown that it syncs that much in time.
+const GROWTH_MAX: u64 = 4;
 const TARGET_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
@@ -298,6 +319,17 @@ mod tests {
     }
 
     #[test]
+    fn a_backlog_gets_up_to_a_second_of_the_disk_if_that_makes_its_flushes_large() {
+        for (wanted_mb, queue_ms) in [(0, 200..500), (60, 550..650), (500, 800..1_800), (5_000, 200..500)] {
+            let mut model = Model::new(SyncBudget::new(), 15);
+            model.counts.wanted_bytes = wanted_mb * MB;
+            model.run(100 * MB, 1);
+            let found_ms = model.run(100 * MB, 1).1 * 1_000 / (100 * MB);
+            assert!(queue_ms.contains(&found_ms), "{wanted_mb} MB: {found_ms} ms");
+        }
+    }
+
+    #[test]
     fn late_syncs_get_one_to_a_few_seconds_of_the_disk() {
         for rate in [20 * MB, 125 * MB] {
             let mut model = Model::new(SyncBudget::for_late_syncs(), 15);
@@ -340,7 +372,8 @@ mod tests {
         let mut budget = SyncBudget::new();
         budget.enqueue(MB, ());
         let admitted_at = (0..10).find(|step| {
-            budget.observe(MonoTime::ZERO, Counts { unsynced_bytes: 100 * MB, synced_bytes: step * MB });
+            budget
+                .observe(MonoTime::ZERO, Counts { unsynced_bytes: 100 * MB, synced_bytes: step * MB, wanted_bytes: 0 });
             budget.next_admitted().is_some()
         });
         assert_eq!(admitted_at, Some(4));

@@ -210,6 +210,11 @@ impl Replica {
         }
     }
 
+    /// Whether the last registration names a successor (H1).
+    pub(crate) fn is_move_planned(&self) -> bool {
+        self.is_move_planned
+    }
+
     /// Takes the replica offline after a disk failure, until it is opened again.
     pub fn failed(&mut self) {
         self.role = Role::Offline;

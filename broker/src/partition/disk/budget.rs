@@ -18,6 +18,8 @@ pub(crate) struct DirBudget {
     synced_bytes: AtomicU64,
     /// All appended bytes, also those outside the budget.
     stored_bytes: AtomicU64,
+    /// See [`Counts::wanted_bytes`].
+    wanted_bytes: AtomicU64,
     has_delayed: AtomicBool,
     machine: Mutex<Machine>,
     created: Instant,
@@ -74,6 +76,7 @@ impl DirBudget {
             unsynced_bytes: AtomicU64::new(0),
             synced_bytes: AtomicU64::new(0),
             stored_bytes: AtomicU64::new(0),
+            wanted_bytes: AtomicU64::new(0),
             has_delayed: AtomicBool::new(false),
             machine: Mutex::new(if syncs == Syncs::Late { SyncBudget::for_late_syncs() } else { SyncBudget::new() }),
             created: Instant::now(),
@@ -104,6 +107,11 @@ impl DirBudget {
         self.with(|_| ());
     }
 
+    /// Takes effect with the next update.
+    pub(super) fn set_wanted_bytes(&self, bytes: u64) {
+        self.wanted_bytes.store(bytes, Ordering::Relaxed);
+    }
+
     /// Whether a client or a follower has had to wait since the last call.
     pub(crate) fn take_has_delayed(&self) -> bool {
         self.has_delayed.swap(false, Ordering::Relaxed) | self.with(|machine| machine.has_waiters())
@@ -120,7 +128,8 @@ impl DirBudget {
     fn with<T>(&self, act: impl FnOnce(&mut Machine) -> T) -> T {
         let mut machine = self.machine.lock();
         let synced_bytes = self.synced_bytes.load(Ordering::Relaxed);
-        let counts = Counts { synced_bytes, unsynced_bytes: self.unsynced_bytes() };
+        let wanted_bytes = self.wanted_bytes.load(Ordering::Relaxed);
+        let counts = Counts { synced_bytes, unsynced_bytes: self.unsynced_bytes(), wanted_bytes };
         machine.observe(MonoTime::ZERO.plus(self.created.elapsed()), counts);
 
         let result = act(&mut machine);

@@ -6,11 +6,12 @@
 mod journal;
 
 use std::collections::{HashMap, VecDeque};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, OnceLock};
 use std::time::Instant;
 
-use thalweg_model::MonoTime;
+use thalweg_model::{MonoTime, TopicId};
 use thalweg_storage::{FlushOutcome, FlushTicket};
 use thalweg_world::disk::Watch;
 
@@ -47,7 +48,10 @@ struct Pool {
 /// The flushes that one thread syncs in their segments.
 struct Job {
     flushes: Vec<(FlushTicket, Done)>,
-    is_from_backlog: bool,
+    /// See [`SegmentSyncs::backlog_bytes`].
+    backlog_bytes: Option<usize>,
+    /// It goes before the jobs that are not.
+    is_urgent: bool,
 }
 
 #[derive(Default)]
@@ -87,7 +91,7 @@ impl Flushers {
     /// Syncs on a thread of `dir`; `done` is called there.
     pub fn flush(&self, dir: &Path, ticket: FlushTicket, done: Done) {
         match self.pool(dir) {
-            Some(pool) => pool.push(Job { flushes: vec![(ticket, done)], is_from_backlog: false }),
+            Some(pool) => pool.push(Job { flushes: vec![(ticket, done)], backlog_bytes: None, is_urgent: false }),
             // An unknown directory is a bug, but the log must not wait for ever.
             None => done(ticket.sync()),
         }
@@ -98,6 +102,20 @@ impl Flushers {
         match self.pool(dir) {
             Some(pool) => pool.submit(flush),
             None => flush.owner.flushed(vec![(flush.number, flush.ticket.sync())]),
+        }
+    }
+
+    /// Begins the flush of a partition now, if it waits in a backlog.
+    pub(crate) fn hurry(&self, dir: &Path, partition_number: u64) {
+        if let Some(pool) = self.pool(dir) {
+            pool.hurry(partition_number);
+        }
+    }
+
+    /// The connection from `peer` appends so many bytes to each topic in `dir`.
+    pub(crate) fn count_writes(&self, dir: &Path, peer: SocketAddr, writes: impl Iterator<Item = (TopicId, u64)>) {
+        if let Some(pool) = self.pool(dir) {
+            pool.route.lock().produced(pool.now(), peer, writes);
         }
     }
 
@@ -169,7 +187,8 @@ impl Pool {
 
     fn push(self: &Arc<Self>, job: Job) {
         let mut state = self.state.lock().expect("no code panics while it holds this lock");
-        state.jobs.push_back(job);
+        let place = if job.is_urgent { state.jobs.partition_point(|job| job.is_urgent) } else { state.jobs.len() };
+        state.jobs.insert(place, job);
         if state.idle >= state.jobs.len() {
             // Unlocks first, because the woken thread needs the lock at once.
             drop(state);
@@ -218,7 +237,7 @@ impl Pool {
         }
     }
 
-    fn sync(self: &Arc<Self>, Job { mut flushes, is_from_backlog }: Job) {
+    fn sync(self: &Arc<Self>, Job { mut flushes, backlog_bytes, .. }: Job) {
         let (count, started) = (flushes.len(), Instant::now());
         let bytes = flushes.iter().map(|(ticket, _)| ticket.extended_bytes()).sum();
         flushes.iter_mut().for_each(|(ticket, _)| ticket.extend());
@@ -226,7 +245,7 @@ impl Pool {
         flushes.iter().take(count - 1).for_each(|(ticket, _)| ticket.write_out());
         let outcomes = Vec::from_iter(flushes.into_iter().rev().map(|(ticket, done)| (ticket.sync(), done)));
 
-        let syncs = SegmentSyncs { count, bytes, took: started.elapsed(), is_from_backlog };
+        let syncs = SegmentSyncs { count, bytes, took: started.elapsed(), backlog_bytes };
         observe(&self.metrics.flush_seconds, syncs.took);
         self.metrics.flushes.inc_by(count as u64);
         self.serve_backlog(|route| route.synced(self.now(), syncs, self.written_bytes()));

@@ -65,6 +65,11 @@ impl Balance {
         Split { sync_count_max: SYNC_COUNT_MAX >> (self.level - level).div_ceil(4), commit_bytes }
     }
 
+    /// What the disk writes in `time`; 0 if that is not known.
+    pub(super) fn bytes_in(&self, time: Duration) -> usize {
+        self.bandwidth.as_ref().map_or(0, |known| (known.peak * time.as_secs_f64()) as usize)
+    }
+
     pub(super) fn measured(&mut self, now: MonoTime, found: Measurement) {
         let rate = found.written_rate;
         if found.split == Split::JOURNAL_ONLY {

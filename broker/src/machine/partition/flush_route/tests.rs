@@ -1,9 +1,10 @@
-//! Runs the machine against modelled disks, in steps of simulated time.
+//! Runs the machine and the budget against modelled disks, in steps of simulated time.
 
 use std::cell::Cell;
 use std::rc::Rc;
 
 use super::*;
+use crate::machine::partition::sync_budget::{Counts, RecentBytes, SyncBudget};
 
 /// Serves requests in turn. An operation has at most 256 KiB, and a sync of a segment takes two.
 #[derive(Clone, Copy)]
@@ -33,17 +34,24 @@ impl Pending for Waiting {
     }
 
     fn topic(&self) -> TopicId {
-        TopicId([u8::from(self.0 == QUIET); 16])
+        if self.0 == QUIET { QUIET_TOPIC } else { BUSY_TOPIC }
     }
 
     fn is_late(&self) -> bool {
         self.0 == LATE
     }
+
+    fn is_awaited(&self) -> bool {
+        self.0 == AWAITED
+    }
 }
 
-/// The log of another topic, which gets a record every 20 ms.
+const QUIET_TOPIC: TopicId = TopicId([1; 16]);
+const BUSY_TOPIC: TopicId = TopicId([0; 16]);
+/// The log of the quiet topic.
 const QUIET: usize = 0;
 const LATE: usize = usize::MAX;
+const AWAITED: usize = usize::MAX - 1;
 const STEP: f64 = 0.0005;
 const RECORD_BYTES: usize = 1000;
 
@@ -62,13 +70,18 @@ struct Work {
     began: f64,
     end: f64,
     written: usize,
-    /// Whether a commit left a backlog, or syncs came from it.
-    concerns_backlog: bool,
+    left_backlog: bool,
+    backlog_bytes: Option<usize>,
 }
 
 struct Model {
     disk: Disk,
     route: FlushRoute<Waiting>,
+    budget: SyncBudget<()>,
+    /// The quiet topic gets so many bytes after so many steps.
+    quiet_load: (usize, usize),
+    /// Whether the quiet topic's producer also writes to the busy topic.
+    is_busy_topic_shared: bool,
     /// `false` hides the commits' times from the machine, so that it never leaves the journal.
     is_adaptive: bool,
     logs: Vec<Log>,
@@ -86,6 +99,7 @@ struct Model {
     written: usize,
     quiet_waits: Vec<f64>,
     backlog_count: usize,
+    unflushed_peak: usize,
 }
 
 impl Model {
@@ -93,6 +107,9 @@ impl Model {
         Model {
             disk,
             route: FlushRoute::new(),
+            budget: SyncBudget::new(),
+            quiet_load: (RECORD_BYTES, 40),
+            is_busy_topic_shared: false,
             is_adaptive,
             logs: (0..=log_count).map(|_| Log::default()).collect(),
             now: 0.0,
@@ -108,24 +125,36 @@ impl Model {
             written: 0,
             quiet_waits: Vec::new(),
             backlog_count: 0,
+            unflushed_peak: 0,
         }
     }
 
-    /// Offers so many bytes a second, within a budget of unsynced bytes. Returns the flushed bytes a second.
+    /// Offers so many bytes a second, within the budget of unsynced bytes. Returns the flushed bytes a second.
     fn run(&mut self, seconds: f64, offered: f64) -> f64 {
-        let (before, budget) = (self.flushed, (self.disk.bytes_per_second / 4.0) as usize);
-        (self.quiet_waits, self.backlog_count) = (Vec::new(), 0);
+        let (before, (quiet_bytes, quiet_steps), mut heavy) = (self.flushed, self.quiet_load, RecentBytes::default());
+        heavy.add(MonoTime::ZERO, u64::MAX);
+        (self.quiet_waits, self.backlog_count, self.unflushed_peak) = (Vec::new(), 0, 0);
         for step in 0..(seconds / STEP) as usize {
             self.now += STEP;
-            if step % 40 == 0 {
-                self.append(QUIET, RECORD_BYTES);
+            let now = MonoTime::ZERO.plus(Duration::from_secs_f64(self.now));
+            if step % quiet_steps == 0 {
+                let shared = self.is_busy_topic_shared.then_some((BUSY_TOPIC, 1));
+                self.route.produced(now, peer(1), [(QUIET_TOPIC, quiet_bytes as u64)].into_iter().chain(shared));
+                self.append(QUIET, quiet_bytes);
             }
-            let room = ((offered * STEP) as usize).min(budget.saturating_sub(self.unflushed));
-            for _ in 0..room / (4 * RECORD_BYTES) {
-                self.next_log = self.next_log % (self.logs.len() - 1) + 1;
-                self.append(self.next_log, 4 * RECORD_BYTES);
+            let bytes = (offered * STEP) as u64;
+            if self.budget.try_reserve(bytes, &heavy) {
+                self.route.produced(now, peer(2), std::iter::once((BUSY_TOPIC, bytes)));
+                for _ in 0..bytes as usize / (4 * RECORD_BYTES) {
+                    self.next_log = self.next_log % (self.logs.len() - 1) + 1;
+                    self.append(self.next_log, 4 * RECORD_BYTES);
+                }
+                self.budget.release(bytes, None);
             }
+            self.unflushed_peak = self.unflushed_peak.max(self.unflushed);
             self.finish_work();
+            let (unsynced_bytes, synced_bytes) = (self.unflushed as u64, self.flushed as u64);
+            self.budget.observe(now, Counts { unsynced_bytes, synced_bytes, wanted_bytes: self.route.wanted_bytes() });
             self.start_work();
         }
         (self.flushed - before) as f64 / seconds
@@ -149,9 +178,12 @@ impl Model {
         }
         let count =
             self.for_journal.len() + self.syncs.len() + self.commit.as_ref().map_or(0, |commit| commit.flushes.len());
+        if bytes > LARGE_BYTES {
+            self.route.choose_turn(&flush);
+        }
         match if bytes > LARGE_BYTES { Route::Segment } else { self.route.choose(&flush, bytes, count) } {
             Route::Journal => self.for_journal.push(flush),
-            Route::Segment => self.sync(vec![flush], false),
+            Route::Segment => self.sync(vec![flush], None),
             Route::Backlog => {
                 self.backlog_count += 1;
                 self.route.join_backlog(flush, bytes);
@@ -160,17 +192,18 @@ impl Model {
     }
 
     fn start_work(&mut self) {
-        while let Some(group) = Some(self.route.next_syncs()).filter(|group| !group.is_empty()) {
-            self.sync(group, true);
+        while let Some((group, bytes)) = self.route.next_syncs() {
+            self.sync(group, Some(bytes));
         }
         if self.commit.is_none() {
             let (small, large): (Vec<_>, Vec<_>) =
                 self.route.next_commit().into_iter().partition(|flush| flush.bytes() <= LARGE_BYTES);
-            large.into_iter().for_each(|flush| self.sync(vec![flush], false));
+            large.into_iter().for_each(|flush| self.sync(vec![flush], None));
             let flushes =
                 Vec::from_iter(self.for_journal.drain(..).chain(small).map(|flush| (flush.0, flush.1.take())));
             let bytes = flushes.iter().map(|(_, bytes)| bytes).sum();
-            self.commit = (bytes > 0).then(|| self.work(flushes, bytes, 0, self.route.has_backlog()));
+            let left_backlog = self.route.has_backlog();
+            self.commit = (bytes > 0).then(|| Work { left_backlog, ..self.work(flushes, bytes, 0) });
         }
         if self.checkpoint.is_none() {
             let debt: usize = self.logs.iter().map(|log| log.journaled).sum();
@@ -181,34 +214,28 @@ impl Model {
                 let journaled = std::mem::take(&mut self.logs[self.next_checkpointed].journaled);
                 (bytes, count) = (bytes + journaled, count + usize::from(journaled > 0));
             }
-            self.checkpoint = (bytes > 0).then(|| self.work(Vec::new(), bytes, count, false));
+            self.checkpoint = (bytes > 0).then(|| self.work(Vec::new(), bytes, count));
         }
     }
 
-    fn sync(&mut self, group: Vec<Waiting>, is_from_backlog: bool) {
+    fn sync(&mut self, group: Vec<Waiting>, backlog_bytes: Option<usize>) {
         let flushes = Vec::from_iter(group.iter().map(|flush| (flush.0, flush.1.take())));
         let bytes = flushes
             .iter()
             .map(|(number, bytes)| bytes + std::mem::take(&mut self.logs[*number].journaled) + 4096)
             .sum();
-        let work = self.work(flushes, bytes, group.len(), is_from_backlog);
+        let work = Work { backlog_bytes, ..self.work(flushes, bytes, group.len()) };
         self.syncs.push(work);
     }
 
-    fn work(
-        &mut self,
-        flushes: Vec<(usize, usize)>,
-        written: usize,
-        sync_count: usize,
-        concerns_backlog: bool,
-    ) -> Work {
+    fn work(&mut self, flushes: Vec<(usize, usize)>, written: usize, sync_count: usize) -> Work {
         let for_bytes = written as f64 / self.disk.bytes_per_second;
         let for_operations = (2 * sync_count).max(written.div_ceil(256 << 10)) as f64 / self.disk.operations_per_second;
         let times =
             if self.disk.has_one_budget { [for_bytes + for_operations, 0.0] } else { [for_bytes, for_operations] };
         self.busy_until = [0, 1].map(|index| self.busy_until[index].max(self.now) + times[index]);
         let end = self.busy_until[0].max(self.busy_until[1]) + self.disk.latency;
-        Work { flushes, began: self.now, end, written, concerns_backlog }
+        Work { flushes, began: self.now, end, written, left_backlog: false, backlog_bytes: None }
     }
 
     fn finish_work(&mut self) {
@@ -225,13 +252,13 @@ impl Model {
             if !is_commit {
                 self.route.synced(
                     now,
-                    SegmentSyncs { count, bytes, took, is_from_backlog: work.concerns_backlog },
+                    SegmentSyncs { count, bytes, took, backlog_bytes: work.backlog_bytes },
                     self.written as u64,
                 );
             } else if self.is_adaptive {
                 self.route.committed(
                     now,
-                    Commit { bytes, took, cpu_time: Duration::ZERO, left_backlog: work.concerns_backlog },
+                    Commit { bytes, took, cpu_time: Duration::ZERO, left_backlog: work.left_backlog },
                     self.written as u64,
                 );
             }
@@ -246,10 +273,20 @@ impl Model {
         }
     }
 
-    fn median_quiet_wait(&mut self) -> f64 {
+    /// In seconds.
+    fn quiet_wait(&mut self, percentile: usize) -> f64 {
         self.quiet_waits.sort_by(f64::total_cmp);
-        self.quiet_waits[self.quiet_waits.len() / 2]
+        self.quiet_waits[self.quiet_waits.len() * percentile / 100]
     }
+
+    /// The most unflushed bytes of the last run, in seconds of the disk's bandwidth.
+    fn queue_seconds(&self) -> f64 {
+        self.unflushed_peak as f64 / self.disk.bytes_per_second
+    }
+}
+
+fn peer(port: u16) -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1], port))
 }
 
 /// The top rate over the disk's bandwidth, and the quiet topic's median wait in seconds.
@@ -257,17 +294,68 @@ fn saturated(disk: Disk, log_count: usize, is_adaptive: bool) -> (f64, f64) {
     let mut model = Model::new(disk, log_count, is_adaptive);
     model.run(6.0, 2.0 * disk.bytes_per_second);
     let rate = model.run(10.0, 2.0 * disk.bytes_per_second);
-    (rate / disk.bytes_per_second, model.median_quiet_wait())
+    (rate / disk.bytes_per_second, model.quiet_wait(50))
 }
 
 #[test]
 fn a_volume_spends_its_operations_to_save_bytes() {
-    for (disk, log_count, least) in [(VOLUME, 300, 0.85), (VOLUME, 1000, 0.6), (FAST_VOLUME, 1000, 0.75)] {
+    for (disk, log_count, least) in [(VOLUME, 300, 0.85), (VOLUME, 1000, 0.9), (FAST_VOLUME, 1000, 0.9)] {
         let ((rate, wait), (journal_rate, journal_wait)) =
             (saturated(disk, log_count, true), saturated(disk, log_count, false));
         assert!(rate >= least && rate >= 1.15 * journal_rate, "{log_count} logs: {rate} against {journal_rate}");
         assert!(wait < journal_wait / 2.0, "{log_count} logs: the quiet topic waits {wait} s against {journal_wait}");
     }
+}
+
+#[test]
+fn flushes_of_many_logs_grow_within_seconds_and_a_producer_of_a_twentieth_does_not_wait_for_them() {
+    let mut model = Model { quiet_load: (3 * RECORD_BYTES, 1), ..Model::new(VOLUME, 1000, true) };
+    model.run(3.0, 250e6);
+    let rate = model.run(3.0, 250e6) / 125e6;
+    let (queue, wait) = (model.queue_seconds(), model.quiet_wait(99));
+    assert!(rate >= 0.85 && queue <= 1.2 && wait <= 0.1, "{rate} of the disk, {queue} s queued, {wait} s waited");
+}
+
+#[test]
+fn the_queue_stays_short_for_few_logs_and_for_a_light_producer_on_the_busy_topic() {
+    for (log_count, is_busy_topic_shared) in [(12, false), (300, false), (2000, true)] {
+        let mut model = Model { is_busy_topic_shared, ..Model::new(VOLUME, log_count, true) };
+        model.run(5.0, 250e6);
+        model.run(3.0, 250e6);
+        assert!(model.queue_seconds() <= 0.4, "{log_count} logs: {} s", model.queue_seconds());
+    }
+}
+
+#[test]
+fn a_long_backlog_goes_to_the_journal_in_pieces_when_the_disk_is_measured_again() {
+    let mut model = Model::new(VOLUME, 2000, true);
+    model.run(55.0, 130e6);
+    assert!(model.queue_seconds() > 0.7, "{} s", model.queue_seconds());
+    model.run(10.0, 130e6);
+    let longest = model.quiet_waits.iter().copied().fold(0.0, f64::max);
+    assert!(longest <= 0.5, "{longest} s");
+}
+
+#[test]
+fn a_flush_that_a_handover_awaits_passes_the_backlog() {
+    let mut model = Model::new(VOLUME, 1000, true);
+    model.run(2.0, 250e6);
+    let routes = [1, AWAITED].map(|number| model.route.choose(&Waiting(number, Rc::default()), 2000, 1000));
+    assert_eq!(routes, [Route::Backlog, Route::Journal]);
+
+    let last = model.route.backlog.back().unwrap().0.0;
+    let taken = [(); 2].map(|()| model.route.leave_backlog(|flush| flush.0 == last).map(|flush| flush.0));
+    assert_eq!(taken, [Some(last), None]);
+}
+
+#[test]
+fn a_topic_is_quiet_beside_one_whose_flushes_are_too_large_for_the_journal() {
+    let mut model = Model::new(VOLUME, 1000, true);
+    model.run(2.0, 250e6);
+    model.route.traffic = Traffic::default();
+    let mut is_first = |number, bytes| model.route.choose_turn(&Waiting(number, Rc::new(Cell::new(bytes))));
+    let turns = [is_first(1, 4_000_000), is_first(QUIET, 200_000), is_first(AWAITED, 200_000), is_first(LATE, 1)];
+    assert_eq!(turns, [false, true, true, false]);
 }
 
 #[test]

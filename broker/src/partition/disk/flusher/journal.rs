@@ -26,11 +26,17 @@ pub(crate) struct Flush {
     pub number: u64,
     pub topic_id: TopicId,
     pub syncs: Syncs,
+    /// See [`Pending::is_awaited`].
+    pub is_awaited: bool,
     pub ticket: FlushTicket,
     pub owner: Arc<dyn FlushOwner>,
 }
 
 impl Flush {
+    fn into_job(self) -> Job {
+        Job { flushes: vec![self.into_parts()], backlog_bytes: None, is_urgent: false }
+    }
+
     fn into_parts(self) -> (FlushTicket, Done) {
         let Flush { number, ticket, owner, .. } = self;
         (ticket, Box::new(move |outcome| owner.flushed(vec![(number, outcome)])))
@@ -48,6 +54,10 @@ impl Pending for Flush {
 
     fn is_late(&self) -> bool {
         self.syncs == Syncs::Late
+    }
+
+    fn is_awaited(&self) -> bool {
+        self.is_awaited
     }
 }
 
@@ -127,7 +137,8 @@ impl std::fmt::Debug for JournalQueue {
 impl Pool {
     pub(super) fn submit(self: &Arc<Self>, flush: Flush) {
         if flush.ticket.journal_bytes().is_none() || !self.has_journal_thread() {
-            return self.sync_segment(flush);
+            let is_urgent = self.route.lock().choose_turn(&flush);
+            return self.push(Job { is_urgent, ..flush.into_job() });
         }
 
         if COLLECTED.with_borrow(Option::is_none) {
@@ -170,20 +181,33 @@ impl Pool {
         change(&mut route);
         // Asked first, because flushes grow meanwhile: one that was too small for a sync could then be too large for a commit.
         let has_commit = route.has_commit();
-        let due = Vec::from_iter(std::iter::from_fn(|| Some(route.next_syncs()).filter(|group| !group.is_empty())));
+        let due = Vec::from_iter(std::iter::from_fn(|| route.next_syncs()));
         let has_commit = has_commit && route.has_backlog();
+        self.budgets[Syncs::Prompt as usize].set_wanted_bytes(route.wanted_bytes());
         drop(route);
 
-        for group in due {
-            self.push(Job { flushes: group.into_iter().map(Flush::into_parts).collect(), is_from_backlog: true });
+        for (group, bytes) in due {
+            self.push(Job {
+                flushes: group.into_iter().map(Flush::into_parts).collect(),
+                backlog_bytes: Some(bytes),
+                is_urgent: false,
+            });
         }
         if has_commit {
             self.journal.mailbox.nudge();
         }
     }
 
+    pub(super) fn hurry(self: &Arc<Self>, partition_number: u64) {
+        let mut waiting = None;
+        self.serve_backlog(|route| waiting = route.leave_backlog(|flush| flush.number == partition_number));
+        if let Some(flush) = waiting {
+            self.push(Job { is_urgent: true, ..flush.into_job() });
+        }
+    }
+
     fn sync_segment(self: &Arc<Self>, flush: Flush) {
-        self.push(Job { flushes: vec![flush.into_parts()], is_from_backlog: false });
+        self.push(flush.into_job());
     }
 
     fn has_journal_thread(self: &Arc<Self>) -> bool {
