@@ -9,7 +9,9 @@ use kafka_protocol::messages::offset_fetch_request::{
 use kafka_protocol::messages::{
     LeaveGroupRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ProduceRequest,
 };
-use thalweg_tests::calls::{create_topic, delete_topic, group_id, metadata, produce_request, text, topic_name};
+use thalweg_tests::calls::{
+    create_topic, delete_topic, group_id, metadata, name_library, produce_request, text, topic_name,
+};
 use thalweg_tests::group::{Join, Member, joined_by, stable_group};
 use thalweg_tests::{Batch, Cluster, Conn, ErrorCode, Node, target, unique, until};
 
@@ -422,4 +424,21 @@ fn a_broker_without_a_lease_forwards_no_commit() {
     cluster.resume(1);
     let code = paused.receive::<OffsetCommitRequest>(8, stale).topics[0].partitions[0].error_code;
     assert_eq!((code, committed(&mut live, 8, "g", "t").0), (ErrorCode::CoordinatorNotAvailable.code(), 3));
+}
+
+/// Goal: librdkafka, which gives up on error 15, retries a fetch of offsets until a coordinator is back. Other libraries look for
+/// another broker. Method: both ask while the only coordinator is down.
+#[test]
+fn without_a_coordinator_a_fetch_gets_the_error_that_its_library_retries() {
+    let mut cluster = Cluster::start(1, &[]);
+    let mut conns = ["librdkafka", "apache-kafka-java"].map(|library| {
+        let mut conn = cluster.conn();
+        name_library(&mut conn, library);
+        conn
+    });
+    cluster.kill_coordinator(0);
+    let request = OffsetFetchRequest::default().with_group_id(group_id("g")).with_topics(None);
+    let sent = conns.each_mut().map(|conn| (conn.send(7, &request), conn));
+    let codes = sent.map(|(id, conn)| conn.receive::<OffsetFetchRequest>(7, id).error_code);
+    assert_eq!(codes, [ErrorCode::CoordinatorLoadInProgress.code(), ErrorCode::CoordinatorNotAvailable.code()]);
 }

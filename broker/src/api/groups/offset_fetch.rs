@@ -6,6 +6,7 @@
 //! - Versions 1-7 ask for one group; its error is at each partition in version 1, and top-level from 2 on. From version
 //!   8 on there are several groups, each with an error of its own.
 //! - A link also asks what each group subscribes to, and gets that as of the same moment as the offsets.
+//! - While no coordinator answers, the error is 15, or 14 for a library that retries only that.
 
 use std::collections::HashMap;
 
@@ -53,6 +54,9 @@ pub(crate) async fn handle(
             asked.into_iter().zip(fetched).map(answer).collect()
         }
         Ok(_) => refused(asked, ErrorCode::UnknownServerError),
+        Err(ErrorCode::CoordinatorNotAvailable) if cx.caller().library.lock().fails_on_lost_coordinator => {
+            refused(asked, ErrorCode::CoordinatorLoadInProgress)
+        }
         Err(code) => refused(asked, code),
     };
     if cx.version() >= 8 {

@@ -9,6 +9,9 @@ pub(crate) struct Library {
     pub gains_from_prompt: bool,
     /// It does not join a classic group while none of its topics exists, so its wait for them counts as a subscription.
     pub waits_for_topics: bool,
+    /// It does not repeat an OffsetFetch that tells it to find another coordinator. A consumer then never reads those
+    /// partitions, and an admin client crashes.
+    pub fails_on_lost_coordinator: bool,
 }
 
 impl Library {
@@ -31,7 +34,12 @@ impl Library {
             //   for each partition, so a prompt only makes a healthy one dial the dead machine.
             _ => (false, false),
         };
-        Library { has_background_heartbeats, gains_from_prompt, waits_for_topics: is_librdkafka }
+        Library {
+            has_background_heartbeats,
+            gains_from_prompt,
+            waits_for_topics: is_librdkafka,
+            fails_on_lost_coordinator: is_librdkafka,
+        }
     }
 }
 
