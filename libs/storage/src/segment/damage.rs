@@ -122,7 +122,8 @@ pub(crate) fn next_valid_batch(
 pub(crate) fn has_lost_sector(file: &dyn DiskFile, from: u64, to: u64) -> io::Result<bool> {
     let mut bytes = [0; SECTOR];
     let mut sector = from / SECTOR as u64 * SECTOR as u64;
-    while sector + SECTOR as u64 <= to {
+    // The sector that holds `to` counts too: the valid batch there begins with zeros, the high bytes of its offset.
+    while sector < to {
         let count = file.read_at(&mut bytes, sector)?;
         let begin = usize::try_from(from.saturating_sub(sector)).unwrap_or(0);
         if count == SECTOR && bytes[begin..].iter().all(|byte| *byte == 0) {

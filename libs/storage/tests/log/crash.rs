@@ -15,6 +15,8 @@ use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_storage::checkpoint::OffsetCheckpoint;
 use thalweg_storage::{AppendOrigin, LogConfig, LogError, OpenError, PartitionLog};
 use thalweg_wire::batch::{BatchHeader, Batches};
+use thalweg_wire::compression::Compression;
+use thalweg_wire::records::RecordBatchBuilder;
 use thalweg_world::disk::{Disk, SimDisk, Survival};
 
 use crate::support::*;
@@ -235,6 +237,25 @@ fn damaged_bytes_are_cut_if_torn_and_reported_if_not() {
     }
     println!("damaged bytes: {states} states, {corrupt} reported as corrupt");
     assert!(corrupt > 0 && corrupt < states);
+}
+
+/// A batch begins with zeros, so it stays valid if it begins in the last bytes of a lost sector.
+#[test]
+fn a_lost_sector_is_a_torn_write_wherever_the_next_batch_begins() {
+    for value_len in 320..380 {
+        let (disk, _dir, mut log) = new_log(config());
+        append(&mut log, batch(0, 1)).unwrap();
+        flush(&mut log);
+        let flushed = contents(&log.view());
+        let mut builder = RecordBatchBuilder::new(Compression::None);
+        builder.append(Timestamp(1000), None, Some(&vec![1; value_len]), &[]);
+        append(&mut log, builder.build().unwrap().to_vec()).unwrap();
+        append(&mut log, batch(1, 1)).unwrap();
+
+        let (disk, path) = (disk.fork(), partition_path("00000000000000000000.log"));
+        disk.corrupt(&path, |bytes| bytes[flushed.len()..512].fill(0)).unwrap();
+        assert_eq!(recover(&disk, &config(), Offset(0), false), Some((flushed, Offset(1))), "{value_len}");
+    }
 }
 
 fn without_epochs(batches: &[u8]) -> Vec<u8> {
