@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use thalweg_admin::failure::Failure;
 use thalweg_client::consumer::topic_partition;
-use thalweg_client::{Consumer, Offset, StartAt};
+use thalweg_client::{Consumer, Offset, RecordSet, StartAt};
 use thalweg_common::record_json::{Printed, print_json};
 
 use super::decoder::Decoder;
@@ -34,11 +34,16 @@ impl Lines {
         unread: &mut BTreeMap<i32, Range<i64>>,
     ) -> Result<Lines> {
         let (started, mut lines, mut has_progress) = (Instant::now(), Lines::default(), false);
+        let mut ahead = read_ahead(consumer, topic, unread).await?;
         'partitions: for (partition, range) in unread.iter_mut().filter(|(_, range)| !range.is_empty()) {
-            consumer.assign([(topic_partition(topic, *partition)?, StartAt::Offset(Offset(range.start)))])?;
             while !range.is_empty() {
                 let wait = if has_progress { TIME_BUDGET } else { TIME_MAX }.saturating_sub(started.elapsed());
-                let polled = if wait.is_zero() { None } else { consumer.poll(wait).await? };
+                let mut polled = ahead.remove(partition);
+                if polled.is_none() && !wait.is_zero() {
+                    // A partition that is assigned already goes on where it is.
+                    consumer.assign([(topic_partition(topic, *partition)?, StartAt::Offset(Offset(range.start)))])?;
+                    polled = consumer.poll(wait).await?;
+                }
                 let Some(set) = polled else {
                     if has_progress {
                         break 'partitions;
@@ -83,5 +88,41 @@ impl Lines {
     }
 }
 
+/// The first records of the next partitions, in shared fetches, if they have few. What fails or is late is read again alone.
+async fn read_ahead(
+    consumer: &mut Consumer,
+    topic: &str,
+    unread: &BTreeMap<i32, Range<i64>>,
+) -> Result<BTreeMap<i32, RecordSet>> {
+    let (mut starts, mut offset_count) = (Vec::new(), 0_i64);
+    for (partition, range) in unread.iter().filter(|(_, range)| !range.is_empty()) {
+        offset_count = offset_count.saturating_add(range.end.saturating_sub(range.start));
+        if offset_count > AHEAD_OFFSETS_MAX {
+            break;
+        }
+        starts.push((topic_partition(topic, *partition)?, StartAt::Offset(Offset(range.start))));
+    }
+    let (count, mut sets, mut bytes) = (starts.len(), BTreeMap::new(), 0);
+    if count < 2 {
+        return Ok(sets);
+    }
+
+    consumer.assign(starts)?;
+    let deadline = Instant::now() + AHEAD_TIME_MAX;
+    while sets.len() < count
+        && bytes < TEXT_BYTES_BUDGET
+        && let Ok(Some(set)) = consumer.poll(deadline.saturating_duration_since(Instant::now())).await
+    {
+        consumer.pause(&set.tp)?;
+        bytes += set.size_bytes();
+        sets.entry(set.tp.partition.0).or_insert(set);
+    }
+    consumer.assign([])?;
+    Ok(sets)
+}
+
+/// About as many short records as fill one step.
+const AHEAD_OFFSETS_MAX: i64 = 20_000;
+const AHEAD_TIME_MAX: Duration = Duration::from_secs(1);
 /// The last record may exceed it.
 const TEXT_BYTES_BUDGET: usize = 4 << 20;
