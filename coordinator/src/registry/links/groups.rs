@@ -198,9 +198,20 @@ impl<'a> Change<'a> {
 
 /// Whether the group has joined, committed or been reset here.
 pub(super) fn is_in_use(state: &State, id: &str) -> bool {
-    let is_known =
-        state.group(id).is_some() || state.has_share_group(id) || state.links.links_of_group(id).next().is_some();
+    let is_known = (state.group(id).is_some() && !has_only_subscription(state, id))
+        || state.has_share_group(id)
+        || state.links.links_of_group(id).next().is_some();
     is_known && !state.links.holds_group(id)
+}
+
+/// Whether a group has nothing but the subscription that a link brought, and the starts that follow from it. A link brings every
+/// pattern, also those of groups that move with a later link.
+fn has_only_subscription(state: &State, id: &str) -> bool {
+    let mut offsets = state.offsets_of(id).into_iter().flat_map(BTreeMap::values).flat_map(BTreeMap::values);
+    state.group(id).is_some_and(|group| group.protocol_type.is_empty())
+        && state.subscriptions.get(id).is_some_and(|one| !one.topics.is_empty() || !one.patterns.is_empty())
+        && offsets.all(|stored| stored.is_start)
+        && !state.transactions().staged().has_group(id)
 }
 
 /// Whether a group has stopped here before its first commit, and no link has found it in use.

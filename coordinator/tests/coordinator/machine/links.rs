@@ -300,6 +300,26 @@ fn a_group_that_has_only_a_subscription_does_not_expire_with_its_link() {
     assert_eq!(stays, [true, false]);
 }
 
+/// Goal: teams can move one after another. Method: one link brings only the groups' subscriptions, and the next their offsets.
+#[test]
+fn a_subscription_from_a_deleted_link_does_not_keep_the_next_link_from_writing_the_group() {
+    let mut cluster = Cluster::linked();
+    let ids = ["waits", "joins", "commits"];
+    assert_eq!(ids.map(|id| cluster.copy_subscription(id, &["t", "local"], &["t.*"])), [0; 3]);
+    cluster.pause(true);
+    cluster.delete_linked();
+    cluster.link(Change::Remove(LinkRemoval {})).unwrap();
+    cluster.create_one(topic("local", 1, 1));
+    cluster.link(Change::Create(link("second"))).unwrap();
+    cluster.follow(vec![source("t", 2, &[])]);
+    cluster.subscribe("joins", &["t"]);
+    cluster.subscribe("joins", &[]);
+    cluster.commit("commits", 1);
+
+    assert_eq!(ids.map(|id| cluster.copy_offset(id, false, 5)), [0, BEHIND, BEHIND]);
+    assert_eq!(cluster.offsets("waits"), [Some(5); 2]);
+}
+
 #[test]
 fn a_group_that_has_not_moved_yet_gets_offsets_in_a_promoted_topic_and_stays_with_the_link() {
     let mut cluster = Cluster::linked();
