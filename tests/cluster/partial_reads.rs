@@ -2,7 +2,7 @@
 
 use std::io::{self, ErrorKind};
 use std::net::TcpListener;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use thalweg_tests::{Cli, Cluster, until, until_some};
@@ -57,6 +57,31 @@ fn reads_name_a_partition_without_a_leader_and_a_seek_changes_nothing() {
     assert_eq!(json!([group["total_lag"], group["lag_incomplete"], group["drained_in_ms"]]), json!([1, true, null]));
     let missing = &group["partitions"][offline];
     assert_eq!(json!([missing["committed_offset"], missing["lag"], missing["unavailable"]]), json!([0, null, true]));
+}
+
+/// Goal: a partition without a leader costs one timeout, however many groups have it. Method: 20 groups and a timeout of 2 s.
+#[test]
+fn a_reset_of_all_groups_waits_once_and_names_those_that_it_leaves() {
+    let (mut cluster, cli, offline) = half_offline();
+    cluster.restart(1);
+    let reset = |flags: &str| {
+        let server = cluster.addr(0);
+        format!("kafka-consumer-groups --bootstrap-server {server} --reset-offsets --execute {flags}")
+    };
+    let groups = String::from_iter((1..20).map(|i| format!(" --group g{i}")));
+    Cli::nowhere().ok(&reset(&format!("--topic t --to-earliest{groups}")));
+    cli.ok(&format!("group seek spared --topic t:{} --to earliest", 1 - offline));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "request.timeout.ms=2000").unwrap();
+    let line = reset(&format!("--all-groups --all-topics --to-latest --command-config {}", file.path().display()));
+    cluster.kill(1);
+    until("the fencing", || cli.run("cluster info --format json").out.matches("port").count() == 1);
+
+    let began = Instant::now();
+    let ran = Cli::nowhere().run(&line);
+    assert!(began.elapsed() < Duration::from_secs(25), "{ran:?}");
+    assert!(ran.code == 1 && ran.out.contains(&format!("group g7: partition t-{offline} has no leader")), "{ran:?}");
+    assert_eq!(cli.json("group describe spared")[0]["total_lag"], 0);
 }
 
 #[test]

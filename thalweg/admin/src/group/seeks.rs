@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_client::admin::GroupDescription;
 use thalweg_client::consumer::CommittedOffset;
-use thalweg_client::{Client, Isolation};
+use thalweg_client::{Client, ClientError, Isolation, OffsetSpec};
+use thalweg_common::text::shell_word;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{Offset, TopicPartition};
 
@@ -15,6 +16,7 @@ use super::seek::{Moves, plan_moves, without_offsets};
 use super::undo;
 use crate::Notes;
 use crate::failure::Failure;
+use crate::gaps::Gaps;
 use crate::position::{LogOffsets, Position};
 use crate::selection::{Selection, existing};
 
@@ -31,8 +33,10 @@ pub struct Seeks<'a> {
 struct Shared {
     /// `None` if no topics are selected.
     selected: Option<BTreeSet<TopicPartition>>,
-    /// `None` if some partition cannot be read. Then each group asks for its own, and only those that have it fail.
+    /// `None` if some other partition cannot be read. Then each group asks for its own, and only those that have it fail.
     logs: Option<LogOffsets>,
+    /// The partitions that did not answer in time. No group waits for them again.
+    unavailable: BTreeMap<TopicPartition, ClientError>,
 }
 
 impl Seeks<'_> {
@@ -46,15 +50,17 @@ impl Seeks<'_> {
         let admin = client.admin();
         let stored = admin.offsets_of_groups(&Vec::from_iter(groups.iter().map(|one| one.group_id.clone()))).await;
         let selected = if self.topics.is_empty() { None } else { Some(existing(&admin, self.topics).await?) };
+        let mut gaps = Gaps::default();
         let logs = match &selected {
             Some(selected) => Some(self.logs(client, selected).await?),
             None => {
                 let all = stored.values().flatten().flat_map(BTreeMap::keys).cloned().collect_tree();
-                self.logs(client, &all).await.ok()
+                self.available_logs(client, all, &mut gaps).await
             }
         };
 
-        let (shared, mut results, mut moved) = (Shared { selected, logs }, Vec::new(), Vec::new());
+        let shared = Shared { selected, logs, unavailable: gaps.partitions };
+        let (mut results, mut moved) = (Vec::new(), Vec::new());
         for group in groups {
             let result = match &stored[&group.group_id] {
                 Ok(committed) => self.run_for(client, &shared, group, committed, notes).await,
@@ -82,6 +88,9 @@ impl Seeks<'_> {
         if partitions.is_empty() {
             return Err(without_offsets(&group.group_id));
         }
+        if let Some(error) = partitions.iter().find_map(|tp| shared.unavailable.get(tp)) {
+            return Err(Failure::from(error.clone()).at(&format!("group {}", shell_word(&group.group_id))));
+        }
         let logs = match &shared.logs {
             Some(logs) => logs,
             None => &self.logs(client, partitions).await?,
@@ -94,6 +103,21 @@ impl Seeks<'_> {
             client.admin().seek_described_group(group, &offsets).await?;
         }
         Ok(moves)
+    }
+
+    /// Waits for all partitions, and then leaves out those that do not answer, which `gaps` gets.
+    async fn available_logs(
+        &self,
+        client: &Client,
+        mut partitions: BTreeSet<TopicPartition>,
+        gaps: &mut Gaps,
+    ) -> Option<LogOffsets> {
+        if let Ok(logs) = self.logs(client, &partitions).await {
+            return Some(logs);
+        }
+        gaps.offsets(client, &partitions, OffsetSpec::Latest, Isolation::ReadUncommitted).await.ok()?;
+        partitions.retain(|tp| !gaps.partitions.contains_key(tp));
+        self.logs(client, &partitions).await.ok()
     }
 
     async fn logs(&self, client: &Client, partitions: &BTreeSet<TopicPartition>) -> Result<LogOffsets, Failure> {
