@@ -131,6 +131,30 @@ fn a_letter_that_is_refused_unexpectedly_holds_up_no_other() {
     assert_eq!(cli.ok("topic consume t -e -o 0 --committed -f %k|").out, "a|c|");
 }
 
+/// Goal: a worker that reads aborted records gets a letter at most twice. Method: the broker refuses the last of 8 partitions.
+#[test]
+fn a_refusal_repeats_the_letters_of_other_partitions_at_most_once() {
+    let (node, other) = (Node::start_with_registry(&[]), Node::start_with_registry(&[]));
+    let cli = Cli::at(node.addr());
+    cli.ok("topic create t -p 1");
+    cli.ok("topic create strict -p 1 -c value.schema.validation=true");
+    cli.ok("topic create dlq.t -p 9");
+    for partition in 0..8 {
+        let topic = if partition == 7 { "strict" } else { "t" };
+        let headers = [("topic", topic.to_owned()), ("partition", "0".to_owned()), ("offset", partition.to_string())];
+        let headers = headers.map(|(key, value)| (format!("__dlq.errors.{key}"), Some(value.into())));
+        let letter = Record { headers: headers.into(), ..framed(&partition.to_string(), 999, 1) };
+        let request = produce_request(-1, "dlq.t", &[(partition, Some(Batch::of(vec![letter]).encode()))]);
+        until("the write", || node.conn().call(9, &request).responses[0].partition_responses[0].error_code == 0);
+    }
+
+    let flags = format!(" --schema-registry {}", other.registry_url());
+    assert_eq!(replay(&cli, &flags), (1, "refused 1, replayed 7".to_owned()));
+    assert_eq!(cli.ok("topic consume t -e -o 0 --committed -f %k").out, "0123456");
+    let all = cli.ok("topic consume t -e -o 0 --uncommitted -f %k").out;
+    assert!(all.chars().all(|key| all.matches(key).count() <= 2), "{all}");
+}
+
 /// Goal: letters of many partitions share transactions, and each record returns once. Method: letters without copies name the
 /// source's partitions in turns and out of order, more than one transaction takes, and the broker refuses one record.
 #[test]

@@ -108,19 +108,19 @@ impl Batches {
     }
 }
 
-/// Smaller transactions for a refused one, the first last: its halves, or one for each letter of its only partition.
-pub(super) fn split(mut batches: Vec<Batch>) -> Vec<Vec<Batch>> {
-    if batches.len() > 1 {
-        return vec![batches.split_off(batches.len() / 2), batches];
-    }
-    let parts = batches.into_iter().flat_map(|Batch { tp, letters, offsets }| {
+/// The transactions that replace a refused one, the first last: one for each letter, and one for the partitions without any.
+///
+/// Halves would need fewer, but most workers also read aborted records, and would get a letter again with each refused half.
+pub(super) fn split(batches: Vec<Batch>) -> Vec<Vec<Batch>> {
+    let (idle, batches): (Vec<_>, Vec<_>) = batches.into_iter().partition(|batch| batch.letters.is_empty());
+    let parts = batches.into_iter().rev().flat_map(|Batch { tp, letters, offsets }| {
         let mut end = offsets.end;
         letters.into_iter().rev().map(move |letter| {
             let offsets = letter.offset..std::mem::replace(&mut end, letter.offset);
             vec![Batch { tp: tp.clone(), letters: vec![letter], offsets }]
         })
     });
-    parts.collect()
+    parts.chain((!idle.is_empty()).then_some(idle)).collect()
 }
 
 /// A partition without a letter counts as one.

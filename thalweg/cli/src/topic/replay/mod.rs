@@ -2,7 +2,7 @@
 //!
 //! Each batch of records is committed in one transaction with the group's offsets in the dead-letter topic. The
 //! transactional id is the group's name, so a second run fences the first. A batch that a topic refuses in spite of the
-//! [`Rules`] is sent again in parts, down to single letters.
+//! [`Rules`] is sent again one letter at a time.
 
 mod batches;
 mod letter;
