@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use thalweg_model::NodeId;
 use thalweg_model::collect::CollectTree;
+use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::codec::Request;
 
 use super::{Admin, missing};
 use crate::client::{CoordinatorKind, Lane};
-use crate::error::Result;
+use crate::error::{ClientError, Result};
 
 /// A result for each group that was asked for.
 pub type ByGroup<T> = BTreeMap<String, Result<T>>;
@@ -30,7 +30,7 @@ impl Admin {
         self.call_coordinators_of(CoordinatorKind::Group, ids, call).await
     }
 
-    /// The ids of a coordinator that is not found or does not respond are tried again until the request timeout.
+    /// The ids of a coordinator that is not found, not ready or does not respond are tried again until the request timeout.
     pub(super) async fn call_coordinators_of<R: Request, T>(
         &self,
         kind: CoordinatorKind,
@@ -52,7 +52,14 @@ impl Admin {
             let calls = Vec::from_iter(by_node.iter().map(|(node, ids)| self.call_one_coordinator(*node, ids, call)));
             for (ids, answer) in by_node.values().zip(join_all(calls).await) {
                 match answer {
-                    Ok(found) => results.extend(found),
+                    Ok(found) => {
+                        for (id, result) in found {
+                            match result {
+                                Err(error) if lacks_coordinator(&error) => failed.push((id, error)),
+                                result => drop(results.insert(id, result)),
+                            }
+                        }
+                    }
                     Err(error) => failed.extend(ids.iter().map(|id| (id.clone(), error.clone()))),
                 }
             }
@@ -92,6 +99,11 @@ impl Admin {
         }
         Ok(results)
     }
+}
+
+fn lacks_coordinator(error: &ClientError) -> bool {
+    use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
+    matches!(error.code(), Some(CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator))
 }
 
 /// The result for the one group that was asked for.

@@ -104,17 +104,7 @@ impl Admin {
                 entries.map(|entry| (entry.transactional_id.clone(), describe(entry, node))).collect()
             },
         };
-        let (deadline, mut backoff) = (Instant::now() + self.timeout(), self.client.backoff());
-        let mut results = self.call_coordinators_of(CoordinatorKind::Transaction, ids, &call).await;
-        loop {
-            let failed = results.iter().filter(|(_, result)| result.as_ref().is_err_and(ClientError::is_retriable));
-            let again = Vec::from_iter(failed.map(|(id, _)| id.clone()));
-            if again.is_empty() || Instant::now() >= deadline {
-                return results;
-            }
-            tokio::time::sleep(backoff.next(rand::random())).await;
-            results.extend(self.call_coordinators_of(CoordinatorKind::Transaction, &again, &call).await);
-        }
+        self.call_coordinators_of(CoordinatorKind::Transaction, ids, &call).await
     }
 
     /// Aborts a described transaction and fences its producer. Returns `false`, with nothing changed, if that transaction

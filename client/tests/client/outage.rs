@@ -5,12 +5,18 @@ use std::time::Duration;
 
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Client, ClientError, Isolation, OffsetSpec};
-use thalweg_model::{NodeId, Offset};
+use thalweg_model::{ErrorCode, NodeId, Offset};
 use thalweg_wire::api::Api;
+use thalweg_wire::codec::Message;
+use thalweg_wire::messages::delete_groups::DeletableGroupResult;
+use thalweg_wire::messages::find_coordinator::Coordinator;
 use thalweg_wire::messages::list_groups::ListedGroup;
 use thalweg_wire::messages::list_offsets::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use thalweg_wire::messages::metadata::{MetadataResponseBroker, MetadataResponsePartition};
-use thalweg_wire::messages::{ListGroupsResponse, ListOffsetsResponse};
+use thalweg_wire::messages::{
+    DeleteGroupsRequest, DeleteGroupsResponse, FindCoordinatorRequest, FindCoordinatorResponse, ListGroupsResponse,
+    ListOffsetsResponse,
+};
 
 use super::{Fake, Reply, reply};
 
@@ -96,4 +102,38 @@ async fn partitions_without_a_leader_hide_no_other_and_share_a_request_for_metad
     assert_eq!((listed.found[&tp(0)].offset, listed.missing.len()), (Offset(7), 99));
     assert_eq!(listed.missing[&tp(1)], ClientError::NoLeader { topic: "t".into(), partition: 1 });
     assert!(living.count(Api::Metadata) < 50);
+}
+
+#[tokio::test]
+async fn only_the_group_whose_coordinator_is_not_ready_is_asked_for_again() {
+    let fake = Fake::start(|fake, header, body| match header.api {
+        Api::FindCoordinator => {
+            let keys = FindCoordinatorRequest::decode_body(body, header.api_version).unwrap().coordinator_keys;
+            let found =
+                |key| Coordinator { key, node_id: 1, host: "127.0.0.1".into(), port: fake.port, ..Default::default() };
+            reply(
+                header,
+                &FindCoordinatorResponse { coordinators: keys.into_iter().map(found).collect(), ..Default::default() },
+            )
+        }
+        Api::DeleteGroups => {
+            let result = |group_id: String| {
+                let code = match (group_id.as_str(), fake.count(Api::DeleteGroups)) {
+                    ("late", 1) => ErrorCode::CoordinatorNotAvailable,
+                    ("late", _) | (_, 1) => ErrorCode::None,
+                    _ => ErrorCode::GroupIdNotFound,
+                };
+                DeletableGroupResult { group_id, error_code: code.code(), ..Default::default() }
+            };
+            let ids = DeleteGroupsRequest::decode_body(body, header.api_version).unwrap().groups_names;
+            reply(
+                header,
+                &DeleteGroupsResponse { results: ids.into_iter().map(result).collect(), ..Default::default() },
+            )
+        }
+        _ => fake.default_reply(header, body),
+    })
+    .await;
+    let deleted = in_time(connect(&[&fake]).await.admin().delete_groups(&["late".into(), "ready".into()])).await;
+    assert!(deleted["late"].is_ok() && deleted["ready"].is_ok(), "{deleted:?}");
 }
