@@ -88,6 +88,8 @@ fn a_group_takes_the_offsets_of_a_file_or_of_another_group() {
     assert_eq!([offsets("a"), offsets("b")], [[Some(2), Some(3)], [Some(2), None]]);
 
     let saved = cli.ok("group describe a b --format wide").out;
+    let partial = cli.run("group describe a missing b --format wide");
+    assert_eq!((partial.code, partial.out.lines().count()), (3, saved.lines().count()), "{partial:?}");
     cli.ok("group seek a --to 0");
     cli.ok_with("group seek a --to-file -", saved.as_bytes());
     assert!(cli.run_with("group seek c --to-file -", saved.as_bytes()).err.contains("has no group 'c'"));

@@ -35,23 +35,20 @@ pub(crate) struct Describe {
 impl Describe {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
-        let (mut all, mut gaps) = (Vec::new(), Gaps::patient());
+        let mut gaps = Gaps::patient();
         let fetched = GroupStatus::fetch_each(&client, &self.groups, &self.connection.commands(), &mut gaps).await?;
-        for (i, described) in fetched.into_iter().enumerate() {
-            let described = described?;
-            if self.output.format.is_data() {
-                all.push(described);
-                continue;
+        if !self.output.format.is_data() {
+            for (i, described) in fetched.iter().flatten().enumerate() {
+                if i > 0 {
+                    print_line("")?;
+                }
+                print(described, self.output.format.is_wide())?;
             }
-            if i > 0 {
-                print_line("")?;
-            }
-            print(&described, self.output.format.is_wide())?;
-        }
-        if self.output.format.is_data() {
-            print_reports(self.output.format, all.iter().map(GroupStatus::view))?;
+        } else if fetched.iter().any(Result::is_ok) {
+            print_reports(self.output.format, fetched.iter().flatten().map(GroupStatus::view))?;
         }
         gaps.undated_note().iter().for_each(|line| note(&format!("warning: {line}")));
+        Failure::all(fetched)?;
         gaps.check(NOT_COUNTED)
     }
 }
