@@ -65,8 +65,7 @@ impl Verify {
             return Ok(());
         }
         Err(Failure::failed(format!(
-            "{} of {} partitions failed the check: {}; a damaged replica is copied from a good one automatically: \
-             see `thalweg cluster health`",
+            "{} of {} partitions failed the check: {}; see their problems above, and `thalweg cluster health` for repairs",
             failed.len(),
             results.len(),
             first_names(&failed)
