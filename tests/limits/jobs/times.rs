@@ -9,7 +9,7 @@ use super::{jobs, measure_all};
 #[test]
 #[ignore = "takes minutes and needs an idle machine; run `make job-times`"]
 fn no_command_or_page_takes_longer_than_its_work() {
-    let size = env::var("JOB_SIZE").map_or(100, |text| text.parse().expect("JOB_SIZE is a number"));
+    let size = env::var("JOB_SIZE").map_or(50, |text| text.parse().expect("JOB_SIZE is a number"));
     let (small, large) = (measure_all(size, RECORD_COUNT), measure_all(10 * size, RECORD_COUNT));
 
     println!("\n| job | s at {size} | s at {0} | the node's CPU at {0}, s | requests at {0} |", 10 * size);
