@@ -177,6 +177,7 @@ const MEDIUM_BYTES_MAX: usize = 256 << 10;
 const RESERVE_DIVISOR: u32 = 16;
 const STEP_BYTES_MAX: usize = 1 << 20;
 const RECLAIMED_BYTES_MIN: usize = 16 << 10;
+/// Once a request has waited this long, connections that have held `RECLAIMED_BYTES_MIN` for `HOLD_MAX` are closed.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 const HOLD_MAX: Duration = Duration::from_secs(5);
 

@@ -173,10 +173,14 @@ impl Ticket {
 }
 
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The limit starts here, grows with what the followers commit, and returns here when they are idle.
 const FIRST_LIMIT_BYTES: u64 = 4 << 20;
 const LIMIT_BYTES_MIN: u64 = 1 << 20;
+/// The reserve from which light clients write at once while the budget is full.
 const LIGHT_BYTES_MAX: u64 = 1 << 20;
+/// Only a write that takes longer than this lowers the limit.
 const SLOW_AFTER: Duration = Duration::from_secs(2);
+/// A partition that commits nothing for this long stops counting, and takes only light writes until it commits again.
 const STALLED_AFTER: Duration = Duration::from_secs(4);
 
 #[cfg(test)]

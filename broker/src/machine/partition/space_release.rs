@@ -182,7 +182,9 @@ impl Usage {
     }
 }
 
+/// The first step, and one after a wait, is this fraction of the space that should stay free.
 const SMALL_STEP_DIVISOR: u64 = 16;
+/// After a step has freed its space, the next may be this many times as large.
 const STEP_GROWTH: u64 = 4;
 const TOLERANCE_DIVISOR: u64 = 4;
 /// Btrfs reports a file's blocks before compression, and frees fewer.

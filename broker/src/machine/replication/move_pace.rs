@@ -229,6 +229,7 @@ const PIECES_PER_SECOND: u64 = 128;
 /// The link is idle for one round trip between two pieces. An adaptive rate is twice the reached one, so that is an eighth of the time.
 const ROUND_TRIPS_PER_PIECE: u32 = 4;
 const NO_LIMIT: u64 = i64::MAX.unsigned_abs();
+/// In bytes per second. The estimate of a plan assumes it.
 const ADAPTIVE_RATE_MIN: u64 = 10 << 20;
 pub(crate) const JUDGE_INTERVAL: Duration = Duration::from_millis(250);
 /// The lowest rate of a move in bytes per second, so that it always ends.

@@ -94,7 +94,9 @@ impl BucketReach {
 const PAUSE: Duration = Duration::from_secs(30);
 const PAUSE_IN_DOUBT: Duration = Duration::from_secs(5);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
+/// A broker is excluded after this many failures in a row while another broker succeeds.
 const ALONE_COUNT_MIN: u32 = 3;
+/// How long access must be back before the broker leads again. It doubles with each relapse.
 const HOLD_MIN: Duration = Duration::from_secs(5);
 const HOLD_MAX: Duration = Duration::from_secs(300);
 const STEADY_AFTER: Duration = Duration::from_secs(30);

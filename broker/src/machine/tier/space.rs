@@ -91,6 +91,7 @@ impl Footprint {
     }
 }
 
+/// All uploaded segments go once the spare space is below this fraction of the volume, or `MARGIN_BYTES_MAX` if that is less.
 const MARGIN_DIVISOR: u64 = 20;
 const MARGIN_BYTES_MAX: u64 = 8 << 30;
 /// From the decision until the files are gone.

@@ -190,6 +190,7 @@ fn part(bytes: u64, percent: u64) -> u64 {
     bytes / 100 * percent + bytes % 100 * percent / 100
 }
 
+/// Plans fill a disk only to this many points below the limit, so that replicas do not move back and forth.
 const DISK_MARGIN_PERCENT: u64 = 10;
 /// Of one plan; the rest comes with the next.
 const STEPS_MAX: usize = 10_000;

@@ -117,8 +117,11 @@ pub(super) const UNKNOWN_CYCLE_MS: i64 = 600_000;
 /// Commits within this time are one round.
 const ROUND_MS: i64 = 4_000;
 const ROUNDS_KEPT: u32 = 12;
+/// Up to this many rounds of commits in a row without a member count as seeks, and give no cycle.
 const SEEKS_MAX: u32 = 2;
+/// A shorter wait is not kept beyond the recent rounds.
 const PAUSE_MS: i64 = 10_000;
+/// How long a wait is remembered, unless three times that wait is longer.
 const KEPT_MS: i64 = 24 * 3_600_000;
 /// Until the group is dormant.
 const OUTSIDE_KEPT_MS: i64 = crate::registry::dormancy::IDLE_MS;

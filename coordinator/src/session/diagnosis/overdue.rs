@@ -1,6 +1,21 @@
 //! The test that makes a group a problem: its oldest uncommitted record keeps getting older, beyond the group's cycle.
 //!
 //! That happens in two ways. The offset stands still, or it advances more slowly than the log.
+//!
+//! The *patience* is one and a half cycles, and at least `PATIENCE_MS_MIN`. Records may wait at an unchanged offset for:
+//!
+//! | case | allowed wait |
+//! |---|---|
+//! | usually | the patience |
+//! | members have changed meanwhile, or the owner is silent | the patience and `RESTART_MS` |
+//! | the cycle is unknown, as before the first commit and after a failover | `UNKNOWN_CYCLE_MS` |
+//! | the owner is committing a backlog in another partition | at least `UNKNOWN_CYCLE_MS` |
+//! | the owner advances another partition | at least one and a half of this partition's own cycles, or `UNKNOWN_CYCLE_MS` before its first |
+//! | the group has no members | the patience, and `RESTART_MS` or one and a half times an earlier absence |
+//!
+//! A rebalance does not restart the wait. While the offset moves, the group is a problem once the lag at its commits has risen
+//! for `BURST_MS`, and by more than the patience. That ends when the lag has reached no new high for twice the patience, or for
+//! twice the longest time between its highs, as with batch writes.
 
 use std::collections::BTreeSet;
 
@@ -150,6 +165,7 @@ const STREAMS_PATIENCE_MS_MIN: i64 = 45_000;
 const RESTART_MS: i64 = 30_000;
 /// Lag that grows for a shorter time is a burst, or is about to be met by more members.
 const BURST_MS: i64 = 120_000;
+/// From this many departures and joins during one wait, a restart no longer begins the wait anew.
 const RESTARTS_MIN: i64 = 3;
 /// Long enough for a member that exceeds the default `max.poll.interval.ms` again and again.
 const RESTARTS_WINDOW_MS: i64 = 1_800_000;

@@ -168,6 +168,7 @@ impl<'a> Facts<'a> {
         let worst = self.partition(&found.topic, found.partition)?;
 
         let others = || self.read().filter(|one| one.topic == worst.topic && one.index != worst.index);
+        // A hot partition has four fifths of its topic's lag, and over twice the mean writes of the others.
         let has_most_lag = found.count / 4 >= sum(others().filter_map(PartitionFacts::lag));
         let mean_written = sum(others().map(|one| one.written(self.now))).checked_div(others().count() as i64);
         if has_most_lag && mean_written.is_some_and(|mean| worst.written(self.now) / 2 > mean) {
@@ -329,7 +330,10 @@ fn sum(counts: impl Iterator<Item = i64>) -> i64 {
     counts.fold(0, i64::saturating_add)
 }
 
+/// A lag is a backlog if it exceeds both this and what the recent commits have covered.
 const BACKLOG_COUNT_MIN: i64 = 100;
 const RUNNING_MS: i64 = 60_000;
+/// How long an offset that moved back explains the lag, unless it regains its place.
 const REWOUND_MS: i64 = 600_000;
+/// How long skipped records stay a problem, in place of any condition that is none.
 const LOSS_SHOWN_MS: i64 = 24 * 3_600_000;

@@ -124,6 +124,7 @@ fn are_peers_queued(time: &CopyTime) -> bool {
     time.peers_median_ms > time.peers_best_ms.saturating_add(QUEUED_MS)
 }
 
+/// A copy time is slow if it is at least this, and `PEER_FACTOR` times that of the peers.
 const FLOOR_MS: u32 = 100;
 /// With less than this beyond their best time, the peers wait only for their syncs.
 const QUEUED_MS: u32 = 25;
