@@ -4,7 +4,7 @@
 //! a struct, its `Default`, a bounded reader, a writer and a description that tests walk. Semantics are those of
 //! Kafka's message schemas:
 //! - a field outside the version is not on the wire and has its default after reading;
-//! - a tagged field is written only if it differs from its default (traps in docs/reference/kafka-apis.md: old clients break
+//! - a tagged field is written only if it differs from its default (docs/internals/compatibility.md: old clients break
 //!   on the others);
 //! - a string has at most 32,767 bytes in every version, except for the documents of Inspect;
 //! - reading never allocates more than [`Reader`]'s memory limit allows, whatever the counts claim.
