@@ -146,7 +146,7 @@ fn progress(site: &Site, node: &Node) -> v1::DescribeCoordinatorsResponse {
 /// Each `SERVICE/METHOD` with its documented callers.
 fn methods() -> Vec<(String, String)> {
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("..");
-    let docs = fs::read_to_string(root.join("docs/reference/permissions.md")).unwrap();
+    let docs = fs::read_to_string(root.join("docs/internals/grpc-permissions.md")).unwrap();
     let rows: Vec<Vec<&str>> = docs.lines().map(|line| line.split('|').map(str::trim).collect()).collect();
     let lists = |cell: &str, name: &str| cell == "all" || cell.split(", ").any(|listed| listed == name);
     let mut methods = Vec::new();
@@ -157,7 +157,8 @@ fn methods() -> Vec<(String, String)> {
                 ["service", name, ..] => service = name,
                 ["rpc", name, ..] => {
                     let row = rows.iter().find(|row| row.len() == 5 && lists(row[1], service) && lists(row[2], name));
-                    let row = row.unwrap_or_else(|| panic!("{service}/{name} is not in docs/reference/permissions.md"));
+                    let row =
+                        row.unwrap_or_else(|| panic!("{service}/{name} is not in docs/internals/grpc-permissions.md"));
                     methods.push((format!("{service}/{name}"), row[3].to_owned()));
                 }
                 _ => {}
