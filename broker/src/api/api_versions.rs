@@ -22,12 +22,15 @@ use thalweg_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use super::request::RequestContext;
 use super::services::Services;
+use super::state::activity::Tally;
 use crate::machine::image::VERSION_FEATURE;
 use crate::machine::network::libraries::Library;
 
-/// The client library that sent this request.
-pub(crate) fn library(cx: &RequestContext, body: &Bytes) -> Library {
+/// The client library that sent this request. The connection's `tally` gets the client's names.
+pub(crate) fn library(cx: &RequestContext, body: &Bytes, tally: &Tally) -> Library {
     let request = cx.decode::<ApiVersionsRequest>(body).unwrap_or_default();
+    tally.set_client_id(cx.client_id());
+    tally.set_library(&request.client_software_name, &request.client_software_version);
     Library::of(&request.client_software_name, cx.client_id())
 }
 

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use thalweg_model::NodeId;
 
 use super::request::RequestContext;
+use super::state::activity::Tally;
 use crate::machine::api::authorizer::Groups;
 use crate::machine::network::heartbeats::Heartbeats;
 use crate::machine::network::libraries::Library;
@@ -27,6 +28,7 @@ pub(crate) struct Caller {
     /// The connection sets it at each ApiVersions request.
     pub library: Arc<Mutex<Library>>,
     pub reading: Arc<Mutex<Reading>>,
+    pub tally: Arc<Tally>,
 }
 
 tokio::task_local! {
@@ -48,6 +50,7 @@ impl Caller {
             heartbeats: Arc::default(),
             library: Arc::default(),
             reading: Arc::default(),
+            tally: Arc::default(),
         }
     }
 

@@ -4,12 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_inspect::clients::INGEST_CLIENT_ID;
 use thalweg_inspect::obstacles::RefusalCause;
-use thalweg_model::TopicPartition;
 use thalweg_model::quota::QuotaKey;
+use thalweg_model::{TopicName, TopicPartition};
 
 use super::caller::Caller;
 use super::services::Services;
+use super::state::activity::identity;
 use crate::config::keys;
 use crate::machine::api::quota::QuotaTable;
 
@@ -57,6 +59,11 @@ impl Services {
     /// The topic's `max.message.bytes`.
     pub fn batch_bytes_max(&self, topic: &str) -> usize {
         usize::try_from(self.topic_config(&self.image(), topic).max_message_bytes).unwrap_or(0)
+    }
+
+    /// Adds a sender to the record of clients. `stored` is the topic and the bytes, if any record was stored.
+    pub fn note_sender(&self, peer: SocketAddr, user: &str, user_agent: &str, stored: Option<(TopicName, u64)>) {
+        self.activity.note_http(&identity(user, INGEST_CLIENT_ID, peer, user_agent), stored);
     }
 
     /// Counts a response, and reports any status but 200 to the log and `doctor`. `topic` may be empty.

@@ -1,6 +1,7 @@
 //! The state that request handlers share.
 
 use std::io;
+use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -16,6 +17,7 @@ use thalweg_wire::message_set::Format;
 use thalweg_world::Clock;
 
 use super::request::RequestContext;
+use super::state::activity::{Activity, identity};
 use super::state::codec_pool::CodecPool;
 use super::state::connection_registry::ConnectionRegistry;
 use super::state::denial_limit::DenialLimit;
@@ -74,6 +76,7 @@ pub struct Services {
     pub producer_ids: ProducerIds,
     pub(crate) history: SharedHistory,
     pub clients: SeenClients,
+    pub(crate) activity: Arc<Activity>,
     pub(crate) refusals: SharedRefusals,
     pub(crate) limit_usage: SharedUsage,
     pub arrivals: Arc<ConnectionRegistry>,
@@ -128,6 +131,11 @@ impl Services {
         self.refusals.note_request(self, Refusal { cause, topic, client, reason });
     }
 
+    /// Adds a login at an HTTP service to the record of clients.
+    pub(crate) fn note_http_login(&self, service: &str, user: &str, peer: SocketAddr) {
+        self.activity.note_http(&identity(user, &format!("({service})"), peer, ""), None);
+    }
+
     pub(crate) fn note_conversion(&self, cx: &RequestContext, topic: &str, format: Format) {
         let reason = format!("{} version {} with message format {}", cx.header.api, cx.version(), format as u8);
         let role = if cx.header.api == thalweg_wire::Api::Produce { "producer" } else { "consumer" };
@@ -168,6 +176,7 @@ impl Services {
             producer_ids: ProducerIds::default(),
             history: SharedHistory::default(),
             clients: SeenClients::default(),
+            activity: Arc::new(Activity::new(manager.clock.clone())),
             refusals: SharedRefusals::default(),
             limit_usage: SharedUsage::default(),
             arrivals: Arc::default(),

@@ -45,6 +45,7 @@ use crate::api::data::replica_fetch::FollowerConnection;
 use crate::api::dispatch;
 use crate::api::request::{ConnectionInfo, Reply, RequestContext};
 use crate::api::services::Services;
+use crate::api::state::activity::Tally;
 use crate::api::state::codec_pool::CodecHistory;
 use crate::cluster::{stamp, unreachable};
 use crate::config::keys;
@@ -88,6 +89,8 @@ pub(crate) struct Connection {
     prompts: Prompts,
     /// Shared with the [`Caller`].
     library: Arc<Mutex<Library>>,
+    /// Shared with the [`Caller`].
+    tally: Arc<Tally>,
     last_active: Instant,
     idle_max: Duration,
 }
@@ -114,6 +117,7 @@ impl Connection {
             follower: None,
             prompts: Prompts::default(),
             library: Arc::default(),
+            tally: Arc::default(),
             last_active: Instant::now(),
             idle_max,
         }
@@ -142,8 +146,8 @@ impl Connection {
         stop: &CancellationToken,
     ) -> bool {
         let mut library = None;
-        let login =
-            Login::new(authenticator, &mut self.stream, &mut self.input, &mut library, &self.services, &self.info);
+        let Connection { stream, input, tally, services, info, .. } = self;
+        let login = Login::new(authenticator, stream, input, &mut library, tally, services, info);
         // Boxed here and by the callers, so that an established connection does not carry a login's state.
         self.session = stop.run_until_cancelled(Box::pin(login.run(renewal))).await.flatten().map(Box::new);
         if let Some(login) = self.session.as_mut().and_then(|session| session.password.take()) {
@@ -166,7 +170,8 @@ impl Connection {
             None => Caller::new(user, self.session.is_some()),
         };
         let groups = self.session.as_ref().map(|session| session.groups.clone()).unwrap_or_default();
-        let caller = Caller { groups, library: Arc::clone(&self.library), ..caller };
+        let caller = Caller { groups, library: Arc::clone(&self.library), tally: Arc::clone(&self.tally), ..caller };
+        let _tally = self.services.activity.open(&caller, self.info.peer);
         *caller.heartbeats.lock() = Heartbeats::new(rand::random(), self.services.clock.mono());
 
         let revoked = self.broker.take().zip(self.services.node_tls().cloned());
@@ -337,15 +342,22 @@ impl Connection {
     async fn take(&mut self, frame: Frame, appends: &mut Vec<Append>) -> Result<(), Ended> {
         self.last_active = Instant::now();
         self.services.metrics.request_bytes.inc_by(frame.bytes.len() as u64 + 4);
-        self.client_id
-            .get_or_insert_with(|| prefix(&header::client_id_of(&frame.bytes).unwrap_or_default(), 64).into());
+        self.client_id.get_or_insert_with(|| {
+            let client_id = header::client_id_of(&frame.bytes).unwrap_or_default();
+            self.tally.set_client_id(&client_id);
+            prefix(&client_id, 64).into()
+        });
+        let api = key(&frame.bytes);
+        if api != Some(Api::ApiVersions) {
+            self.tally.note_request();
+        }
 
         let expires_at = self.session.as_ref().and_then(|session| session.expires_at);
-        if expires_at.is_some_and(|at| at <= self.last_active) && key(&frame.bytes) != Some(Api::SaslHandshake) {
+        if expires_at.is_some_and(|at| at <= self.last_active) && api != Some(Api::SaslHandshake) {
             return Err(Ended::SessionExpired);
         }
 
-        if self.pending.admits(key(&frame.bytes)) && !self.is_late_write(key(&frame.bytes)) {
+        if self.pending.admits(api) && !self.is_late_write(api) {
             return self.begin(frame, appends).await;
         }
 
@@ -364,7 +376,8 @@ impl Connection {
         let muted_until = self.throttle.charge_request(&self.services, &cx, frame.bytes.len());
 
         if cx.header.api == Api::Produce {
-            let starting = produce::start(&self.services, cx, &body, frame.share, appends, &mut self.codecs);
+            let Connection { services, codecs, tally, .. } = self;
+            let starting = produce::start(services, cx, &body, frame.share, appends, codecs, tally);
             let mut produce = tokio::select! {
                 biased;
                 started = starting => started?,

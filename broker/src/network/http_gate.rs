@@ -164,7 +164,11 @@ impl HttpGate {
                 (Ok(()), client_certificate::subject(&certificate).and_then(|name| self.principal_rules.user(&name)))
             }
         };
-        let principal = user.filter(|user| user != Caller::ANONYMOUS).map(|user| format!("User:{user}"));
+        let user = user.filter(|user| user != Caller::ANONYMOUS);
+        if let (Ok(()), Some(user), Some(services)) = (&outcome, &user, &self.services) {
+            services.note_http_login(self.listener, user, peer);
+        }
+        let principal = user.map(|user| format!("User:{user}"));
         let cause = match outcome {
             Ok(()) if principal.is_some() => return principal,
             Ok(()) => "the name is ANONYMOUS, or ssl.principal.mapping.rules gives none".to_owned(),

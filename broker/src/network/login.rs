@@ -28,6 +28,7 @@ use super::client_certificate;
 use crate::api::caller::Caller;
 use crate::api::request::{CloseReason, ConnectionInfo, Reply, RequestContext};
 use crate::api::services::Services;
+use crate::api::state::activity::Tally;
 use crate::api::{self, dispatch};
 use crate::machine::api::authorizer::Groups;
 use crate::machine::network::libraries::Library;
@@ -55,6 +56,7 @@ pub(super) struct Login<'a> {
     input: &'a mut Input,
     /// Receives the client's library.
     library: &'a mut Option<Library>,
+    tally: &'a Tally,
     services: &'a Services,
     info: &'a Arc<ConnectionInfo>,
     /// Holds the client's claims, which are unproven until the login succeeds.
@@ -99,6 +101,7 @@ impl<'a> Login<'a> {
         socket: &'a mut Socket,
         input: &'a mut Input,
         library: &'a mut Option<Library>,
+        tally: &'a Tally,
         services: &'a Services,
         info: &'a Arc<ConnectionInfo>,
     ) -> Login<'a> {
@@ -110,7 +113,7 @@ impl<'a> Login<'a> {
             expires_at: None,
             password: None,
         };
-        Login { socket, input, library, services, info, session, refusal: None, last_frame_at: Instant::now() }
+        Login { socket, input, library, tally, services, info, session, refusal: None, last_frame_at: Instant::now() }
     }
 
     /// Writes the outcome to the audit log. After `None` the connection must end.
@@ -207,7 +210,7 @@ impl<'a> Login<'a> {
             let reply = match header::read_request_header(&frame) {
                 Ok((header, _)) if header.api == Api::ApiVersions => {
                     let (cx, body) = self.request(&frame, Api::ApiVersions)?;
-                    *self.library = Some(api::api_versions::library(&cx, &body));
+                    *self.library = Some(api::api_versions::library(&cx, &body, self.tally));
                     dispatch::answer(self.services, &cx, &body, None).await?
                 }
                 Err(HeaderError::UnsupportedVersion { api: api @ Api::ApiVersions, correlation_id, .. }) => {

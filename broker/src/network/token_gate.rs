@@ -43,7 +43,10 @@ impl TokenGate {
         let refuse_at =
             Instant::now() + services.config.properties.read(keys::CONNECTION_FAILED_AUTHENTICATION_DELAY_MS);
         let cause = match self.check(token).await {
-            Ok(accepted) => return Some(accepted),
+            Ok((user, groups)) => {
+                services.note_http_login(port, &user, peer);
+                return Some((user, groups));
+            }
             Err(cause) => cause,
         };
 

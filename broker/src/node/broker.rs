@@ -141,6 +141,7 @@ impl Broker {
         self.end_tasks().await;
         // Only a broker that has served has logs to close, and may mark its shutdown as clean.
         if let (true, Some(dirs)) = (was_ready, &dirs) {
+            super::client_file::store_final(&self.lifecycle.services, dirs).await;
             shutdown::close_logs(&self.lifecycle.services, dirs, broker_epoch).await;
         }
         let services = Arc::clone(&self.lifecycle.services);
@@ -226,6 +227,9 @@ async fn run(
     tasks.spawn(stop.clone().run_until_cancelled_owned(held_space));
     let tiered_replicas = crate::tier::replica::run(services.replica_manager(), Arc::clone(&dirs));
     tasks.spawn(stop.clone().run_until_cancelled_owned(tiered_replicas));
+    super::client_file::restore(services, &dirs).await;
+    tasks.spawn(stop.clone().run_until_cancelled_owned(super::client_file::collect(Arc::clone(services))));
+    tasks.spawn(super::client_file::keep(Arc::clone(services), Arc::clone(&dirs), stop.clone()));
     tasks.spawn(super::sampler::run(Arc::clone(services), stop.clone()));
     for dir in dirs.all() {
         tasks.spawn(super::journals::run(Arc::clone(services), Arc::clone(dir), stop.clone()));

@@ -4,6 +4,7 @@ mod bounds_report;
 pub(crate) mod broker;
 mod bucket_settings;
 pub(crate) mod catalog;
+mod client_file;
 mod dir_paths;
 mod disk_monitor;
 mod disk_report;

@@ -3,6 +3,7 @@
 //! The two ends may be of different releases, so fields are only ever added. The client returns many of these types to its users.
 
 pub mod access;
+pub mod clients;
 pub mod clocks;
 pub mod compaction;
 pub mod compression;

@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 use thalweg_wire::messages::InspectRequest;
 
 use crate::{
-    access, clocks, compression, diagnosis, exposure, group_rebalance, health, history, holds, limit, link, obstacles,
-    paths, pause, placement, queues, report, reset, several, tiering,
+    access, clients, clocks, compression, diagnosis, exposure, group_rebalance, health, history, holds, limit, link,
+    obstacles, paths, pause, placement, queues, report, reset, several, tiering,
 };
 
 /// A question whose answer has one type. The client and the broker both take that type from here.
@@ -131,6 +131,8 @@ questions! {
     /// The subject is a `RightsRequest`. Returns an entry for each name.
     Rights = 92 => Vec<access::Rights>,
     OwnLimits = 93 => limit::OwnLimits,
+    /// The subject is a `ClientQuery`.
+    Clients = 100 => clients::ClientsReport,
     Exposure = 107 => exposure::ExposureReport,
     /// The subject is a consumer group's id. Returns the plan that would even out its load.
     GroupPlan = 111 => group_rebalance::GroupPlan,

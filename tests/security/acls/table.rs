@@ -349,6 +349,7 @@ impl Probe<'_> {
             "topic-link" => (62, "t"),
             "cleaner" | "digest" | "compact" => (70, document.as_str()),
             "access" => (90, ""),
+            "clients" => (100, r#"{"topic":"t"}"#),
             "exposure" => (107, ""),
             _ => panic!("no request for the row {question}"),
         };

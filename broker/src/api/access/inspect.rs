@@ -3,6 +3,7 @@
 use std::ops::ControlFlow::{Break, Continue};
 
 use serde_json::json;
+use thalweg_inspect::clients::ClientQuery;
 use thalweg_inspect::compaction::CompactionRequest;
 use thalweg_inspect::holds::GroupHold;
 use thalweg_inspect::limit::LimitOrder;
@@ -206,6 +207,10 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::Usage | Question::Copies | Question::RecentArrivals | Question::FirstRecords | Question::Lags => {
             Need::EachItem
         }
+        Question::Clients => match serde_json::from_str::<ClientQuery>(subject).ok()?.topic {
+            Some(topic) => on("clients", ResourceType::Topic, topic),
+            None => Need::EachItem,
+        },
         Question::Diagnoses if subject.is_empty() => Need::EachItem,
         Question::LagHistory | Question::Diagnoses | Question::Pause | Question::LastReset => {
             on("group", ResourceType::Group, subject.clone())
@@ -236,6 +241,7 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::LinkOrder => on_cluster("link-order"),
         Question::TopicLink => on("topic-link", ResourceType::Topic, subject.clone()),
         Question::LinkedSchemas => Need::EachItem,
+        },
         Question::DeleteStray => on_cluster("delete-stray"),
         // They describe only the caller's own connection.
         Question::Caller | Question::Rights => Need::EachItem,

@@ -155,6 +155,7 @@ table! {
     Inspect("tiers") => [(Topic, Describe)];
     Inspect("topic-link") => [(Topic, Describe)];
     Inspect("usage") => [(Topic, Describe)].or(Describe);
+    Inspect("clients") => [(Topic, Alter)].or(Describe);
     Inspect("first-records") => [(Topic, Read)];
     Inspect("verify") => [(Topic, Read), (Cluster, Describe)];
     Inspect("digest") => [(Topic, Read), (Cluster, Describe)];

@@ -27,6 +27,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use thalweg_inspect::clients::Role;
 use thalweg_model::invariant::InvariantId;
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName, check};
 use thalweg_wire::Api;
@@ -46,6 +47,7 @@ use crate::api::access::Access;
 use crate::api::groups::readers;
 use crate::api::request::{CloseReason, Reply, RequestContext};
 use crate::api::services::Services;
+use crate::api::state::activity::Tally;
 use crate::api::{offsets_topic, quotas};
 use crate::config::keys;
 use crate::machine::api::delayed_fetch::Delayed;
@@ -210,8 +212,18 @@ async fn read_all(
         reads = reader.read_all().await;
     }
 
-    reader.count_out(&reads);
+    count_out(&cx.caller().tally, &reader, &reads);
     Ok((plan, reads))
+}
+
+/// Records the reads of a response. The client also counts as a reader of the partitions that had nothing for it.
+fn count_out(tally: &Tally, reader: &Reader<'_>, reads: &[PartitionRead]) {
+    reader.count_out(reads);
+    for (partition, read) in reader.partitions().zip(reads) {
+        if let Some(partition) = partition {
+            tally.add(&partition.topic, Role::Reader, read.bytes());
+        }
+    }
 }
 
 /// Checks every topic that is read, including those of the session that this request does not name.

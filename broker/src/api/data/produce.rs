@@ -22,6 +22,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use thalweg_inspect::clients::Role;
 use thalweg_inspect::obstacles::{RefusalCause, Resource};
 use thalweg_model::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
 use thalweg_wire::Api;
@@ -42,6 +43,7 @@ use crate::api::offsets_topic;
 use crate::api::quotas;
 use crate::api::request::{CloseReason, RequestContext};
 use crate::api::services::Services;
+use crate::api::state::activity::Tally;
 use crate::api::state::codec_pool::CodecHistory;
 use crate::api::transactions::verification;
 use crate::machine::api::error_codes;
@@ -98,6 +100,7 @@ pub(crate) async fn start(
     memory: BudgetShare,
     appends: &mut Vec<Append>,
     history: &mut CodecHistory,
+    tally: &Tally,
 ) -> Result<PendingProduce, CloseReason> {
     services.metrics.count_api(Api::Produce);
     let request: ProduceRequest = cx.decode(body)?;
@@ -159,7 +162,10 @@ pub(crate) async fn start(
                         ack.keep_in_order(partition, &batch, cx.connection.peer.port());
                     }
 
-                    checker.check(partition, batch).await.and_then(|(batch, header)| {
+                    let checked = checker.check(partition, batch).await;
+                    let bytes = checked.as_ref().map_or(0, |(batch, _)| batch.len() as u64);
+                    tally.add(&partition.topic, Role::Writer, bytes);
+                    checked.and_then(|(batch, header)| {
                         ack.transactional = transaction.write_of(&header, cx.version())?;
                         // A commit must not include records that a new leader lacks.
                         let is_raised = header.is_transactional() && required == RequiredAcks::Leader;

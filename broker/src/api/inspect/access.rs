@@ -85,7 +85,7 @@ pub(super) fn rights(services: &Services, cx: &RequestContext, subject: &str) ->
 }
 
 /// The name of each right, and an action that needs it. `create_topic` and `register_schema` hold if they do for any topic.
-const RIGHTS: [(ResourceType, &str, Action); 18] = [
+const RIGHTS: [(ResourceType, &str, Action); 19] = [
     (ResourceType::Cluster, "describe", Action::Inspect("node")),
     (ResourceType::Cluster, "describe_configs", Action::Api(Api::DescribeConfigs)),
     (ResourceType::Cluster, "alter", Action::Api(Api::CreateAcls)),
@@ -100,6 +100,7 @@ const RIGHTS: [(ResourceType, &str, Action); 18] = [
     (ResourceType::Topic, "delete", Action::Api(Api::DeleteTopics)),
     (ResourceType::Topic, "describe_configs", Action::Api(Api::DescribeConfigs)),
     (ResourceType::Topic, "alter_configs", Action::Api(Api::AlterConfigs)),
+    (ResourceType::Topic, "clients", Action::Inspect("clients")),
     (ResourceType::Group, "describe", Action::Api(Api::DescribeGroups)),
     (ResourceType::Group, "read", Action::Api(Api::OffsetCommit)),
     (ResourceType::Group, "delete", Action::Api(Api::DeleteGroups)),

@@ -5,6 +5,7 @@
 //! Listed to our own client only, so that no Kafka client meets a key that it does not know.
 
 mod access;
+mod clients;
 mod compaction;
 mod compression;
 mod diagnoses;
@@ -120,6 +121,7 @@ async fn answer(
             OwnLimits => limits::own(services, cx),
             ChangeLimit => Box::pin(limits::change(services, &subject)).await.map(|()| true)?,
             Traffic => traffic(services),
+            Clients => clients::report(services, cx, &serde_json::from_str(&subject).map_err(|_| INVALID)?),
             Usage => usage(services, cx),
             RecentArrivals => recent_arrivals::report(services, cx, subject.parse().map_err(|_| INVALID)?),
             FirstRecords => Box::pin(first_records::report(services, cx, &subject)).await.ok_or(INVALID)?,

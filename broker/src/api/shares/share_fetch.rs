@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_inspect::clients::Role;
 use thalweg_model::{ErrorCode, PartitionIndex, Refusal};
 use thalweg_wire::messages::{ShareFetchRequest, ShareFetchResponse};
 use tokio::time::Instant;
@@ -15,6 +16,7 @@ use super::acknowledgements::{Exchange, SESSION_PARTITIONS_MAX, WRITE_TIMEOUT, c
 use super::acquisition::{self, Budget, Delivery};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
+use crate::api::state::activity::Tally;
 use crate::api::{offsets_topic, quotas};
 use crate::config::keys;
 use crate::machine::share::partition::{Demand, SharePartition};
@@ -126,7 +128,7 @@ async fn poll(
     mut order: Vec<PartitionId>,
     mut deadline: Instant,
 ) {
-    let services = exchange.services;
+    let (services, caller) = (exchange.services, exchange.cx.caller());
     let bytes_max = services.config.properties.read(keys::FETCH_MAX_BYTES).min(RESPONSE_BYTES_MAX);
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(bytes_max);
     let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max);
@@ -138,6 +140,7 @@ async fn poll(
         for id in order {
             match exchange.open(id) {
                 Ok(queue) => {
+                    caller.tally.add(&queue.partition.topic, Role::Reader, 0);
                     queue.waiters.park(0, parked.wait());
                     queue.partition.waiters.park(0, parked.wait());
                     queues.push((id, queue));
@@ -170,7 +173,7 @@ async fn poll(
         for queue in budget.empty_ordered.iter().filter(|_| deliveries.is_empty()) {
             queue.update(|machine| machine.note_empty_fetch(&exchange.member.id));
         }
-        if deliver(exchange, deliveries).await || is_last {
+        if deliver(exchange, &caller.tally, deliveries).await || is_last {
             return;
         }
         failed.sort_unstable_by_key(|(id, _)| *id);
@@ -188,7 +191,11 @@ async fn poll(
 }
 
 /// Adds the records of the queues that this broker still owns to the response. Returns whether there are any.
-async fn deliver(exchange: &mut Exchange<'_>, deliveries: Vec<(PartitionId, Arc<Queue>, Delivery)>) -> bool {
+async fn deliver(
+    exchange: &mut Exchange<'_>,
+    tally: &Tally,
+    deliveries: Vec<(PartitionId, Arc<Queue>, Delivery)>,
+) -> bool {
     let (metrics, deadline) = (&exchange.services.metrics, Instant::now() + WRITE_TIMEOUT);
     if let Some((id, ..)) = deliveries.first() {
         exchange.services.queues.served(&exchange.member, *id);
@@ -200,6 +207,7 @@ async fn deliver(exchange: &mut Exchange<'_>, deliveries: Vec<(PartitionId, Arc<
             metrics.shares.delivered.inc_by(count.unsigned_abs());
             metrics.fetched_bytes.inc_by(delivery.records.len() as u64);
             queue.partition.count_out(delivery.records.len() as u64);
+            tally.add(&queue.partition.topic, Role::Reader, delivery.records.len() as u64);
             let partition = exchange.partition(id);
             (partition.records, partition.acquired_records) = (delivery.records, delivery.acquired);
             has_records = true;

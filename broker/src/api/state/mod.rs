@@ -1,5 +1,6 @@
 //! The parts of [`crate::Services`] that requests keep between them. None of them knows a handler.
 
+pub(crate) mod activity;
 pub(crate) mod codec_pool;
 pub(crate) mod connection_registry;
 pub(crate) mod denial_limit;

@@ -2,6 +2,7 @@
 
 pub(crate) mod addresses;
 pub(crate) mod authorizer;
+pub(crate) mod client_record;
 pub(crate) mod clients;
 pub(crate) mod dead_letter_margins;
 pub(crate) mod delayed_fetch;

@@ -56,7 +56,7 @@ impl Connection {
         let cx = self.context(header);
         self.services.metrics.count_api(key);
         if key == Api::ApiVersions {
-            self.set_library(api::api_versions::library(&cx, &body));
+            self.set_library(api::api_versions::library(&cx, &body, &self.tally));
         }
         if key == Api::Metadata && api::state::staleness::sends_away(&self.services, &cx, &mut self.stale) {
             return Err(Ended::Withdrawn);

@@ -53,6 +53,7 @@ pub(crate) async fn respond(console: Arc<Console>, peer: SocketAddr, topic: Stri
     let result = ingest(&console, &mut sender, &topic, &head, &mut arrival).await;
     arrival.discard();
 
+    let stored_bytes = result.as_ref().ok().and_then(Report::stored_bytes);
     let (error, pause, mut response) = match result {
         Ok(report) => (report.error(), None, report.into_response()),
         Err(Refused { mut error, pause }) => {
@@ -76,6 +77,12 @@ pub(crate) async fn respond(console: Arc<Console>, peer: SocketAddr, topic: Stri
     }
     if let Some(services) = &console.intake.services {
         let user = sender.session.as_ref().map(|(_, user)| user.as_str());
+        // A request without a login counts only if it has stored records.
+        if user.is_some() || stored_bytes.is_some() {
+            let agent = head.headers.get(header::USER_AGENT).and_then(|value| value.to_str().ok()).unwrap_or_default();
+            let stored = TopicName::new(&topic).ok().zip(stored_bytes);
+            services.note_sender(peer, user.unwrap_or("ANONYMOUS"), agent, stored);
+        }
         let topic = if TopicName::check(&topic).is_ok() { topic.as_str() } else { "" };
         services.note_ingest(peer, user, topic, status.as_u16(), &error.unwrap_or_default());
     }

@@ -19,6 +19,9 @@ pub(crate) struct Report {
     stored: Vec<Stored>,
     /// The first `FAILED_RUNS_MAX`.
     failed: Vec<Failed>,
+    /// Of the keys and values that were stored.
+    #[serde(skip)]
+    stored_bytes: u64,
     /// The first of the faults with the highest rank. It decides the status.
     #[serde(skip)]
     worst: Option<Fault>,
@@ -68,7 +71,16 @@ struct Envelope<'a> {
 impl Report {
     pub(crate) fn new(partition: i32, stall_cause: Option<ClientError>) -> Report {
         let (stored, failed) = (Vec::new(), Vec::new());
-        Report { partition, stored_count: 0, failed_count: 0, stored, failed, worst: None, stall_cause }
+        Report {
+            partition,
+            stored_count: 0,
+            failed_count: 0,
+            stored,
+            failed,
+            stored_bytes: 0,
+            worst: None,
+            stall_cause,
+        }
     }
 
     /// Takes the result of the body's next record.
@@ -78,6 +90,15 @@ impl Report {
             Ok(offset) => self.add_stored(index, Some(offset.0).filter(|offset| *offset >= 0)),
             Err(fault) => self.add_failed(index, fault),
         }
+    }
+
+    pub(crate) fn add_bytes(&mut self, bytes: usize) {
+        self.stored_bytes += bytes as u64;
+    }
+
+    /// `None` if no record was stored.
+    pub(crate) fn stored_bytes(&self) -> Option<u64> {
+        (self.stored_count > 0).then_some(self.stored_bytes)
     }
 
     pub(crate) fn status(&self) -> StatusCode {

@@ -79,11 +79,15 @@ impl Write {
         let mut deliveries = deliveries.into_iter();
         for record in records {
             tokio::task::coop::consume_budget().await;
+            let value_bytes = record.as_ref().map_or(0, Bytes::len);
             let result = match record.map(|_| deliveries.next()) {
                 Ok(Some(delivery)) => delivery.wait().await.map(|delivered| delivered.offset).map_err(Fault::from),
                 Ok(None) => Err(Fault::from(unsent.clone())),
                 Err(refusal) => Err(Fault::Body(refusal)),
             };
+            if result.is_ok() {
+                report.add_bytes(self.target.key.as_ref().map_or(0, Bytes::len) + value_bytes);
+            }
             report.add(result);
         }
         if let Some(producer) = producer.filter(|_| !report.status().is_server_error()) {

@@ -179,6 +179,7 @@ const BROKER_FILES: &[&str] = &[
     "thalweg.properties",
     "thalweg.registration",
     "thalweg.failed",
+    "thalweg.clients",
     "thalweg.journal.0",
     "thalweg.journal.1",
     ".kafka_cleanshutdown",

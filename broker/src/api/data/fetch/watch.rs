@@ -24,7 +24,8 @@ pub(super) async fn read(
 ) -> Result<(FetchPlan, Vec<PartitionRead>), ErrorCode> {
     let (sessions, id, client) = (&services.fetch_sessions, request.session_id, client_id(cx.connection.peer));
     let mut watch = sessions.resume(services, request, bounds)?;
-    if services.advance_prompts(prompter.prompts) {
+    let caller = cx.caller();
+    if services.advance_prompts(prompter.prompts) || caller.tally.takes_all_partitions() {
         watch.set_all_ready();
     }
 
@@ -57,7 +58,7 @@ pub(super) async fn read(
             (!stays && !read.error.is_error() && !read.has_redirect()).then_some(read.visible.high_watermark)
         });
         watch.answered(&plan.wanted, ends);
-        reader.count_out(&reads);
+        super::count_out(&caller.tally, &reader, &reads);
         sessions.keep_watch(id, watch);
         return Ok((plan, reads));
     }
