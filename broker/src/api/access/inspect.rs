@@ -241,7 +241,6 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::LinkOrder => on_cluster("link-order"),
         Question::TopicLink => on("topic-link", ResourceType::Topic, subject.clone()),
         Question::LinkedSchemas => Need::EachItem,
-        },
         Question::DeleteStray => on_cluster("delete-stray"),
         // They describe only the caller's own connection.
         Question::Caller | Question::Rights => Need::EachItem,
