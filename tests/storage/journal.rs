@@ -36,6 +36,21 @@ fn a_restart_restores_records_that_only_the_journal_had() {
 }
 
 #[test]
+fn a_killed_node_of_this_level_leaves_the_version_of_compressed_frames() {
+    let Some(mut node) = Node::own(&[]) else { return };
+    let meta = node.data_dir().join("logs/meta.properties");
+    let deadline = Instant::now() + DEADLINE;
+    while !fs::read_to_string(&meta).unwrap().starts_with("version=1002\n") {
+        assert!(Instant::now() < deadline, "the journal never may compress");
+        std::thread::yield_now();
+    }
+    node.kill();
+    assert!(fs::read_to_string(&meta).unwrap().starts_with("version=1002\n"));
+    node.restart();
+    assert_eq!(create_topic(&mut node.conn(), "t", 1, &[]).error_code, 0);
+}
+
+#[test]
 fn the_journal_can_be_turned_off() {
     let Some(node) = Node::own(&["log.journal.enable=false"]) else { return };
     let mut conn = node.conn();

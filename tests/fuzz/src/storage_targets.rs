@@ -17,7 +17,7 @@ pub fn journal_replay(data: &[u8]) {
     for (number, chunk) in data.chunks(128).take(8).enumerate() {
         let mut block = chunk.to_vec();
         block.resize(4096, 0);
-        let len = u32::from_be_bytes([block[4], block[5], block[6], block[7]]) as usize;
+        let len = u32::from_be_bytes([block[4] & 0x7f, block[5], block[6], block[7]]) as usize;
         let crc = thalweg_wire::batch::checksum(block.get(4..len).unwrap_or_default());
         block[..4].copy_from_slice(&crc.to_be_bytes());
         files[number % 2].extend(block);
@@ -25,10 +25,11 @@ pub fn journal_replay(data: &[u8]) {
     let disk = SimDisk::new();
     put(&disk, "/data/topic-0/00000000000000000000.0000000000000001.journal", b"");
     // No segment: the simulated disk has no sparse files for the positions that entries may name.
-    put(&disk, "/data/meta.properties", b"version=1001\njournal.id=7\ncluster.id=c\nnode.id=1\n");
+    put(&disk, "/data/meta.properties", b"version=1002\njournal.id=7\ncluster.id=c\nnode.id=1\n");
     put(&disk, "/data/thalweg.journal.0", &files[0]);
     put(&disk, "/data/thalweg.journal.1", &files[1]);
-    bounded("the replay", memory_bound(data.len()) + (12 << 20), || open_dir(&disk)).expect("damage affects only logs");
+    // Each frame may decompress to 4 MiB.
+    bounded("the replay", memory_bound(data.len()) + (48 << 20), || open_dir(&disk)).expect("damage affects only logs");
     assert!(disk.dump().keys().all(|path| !path.to_string_lossy().contains("journal")));
 }
 

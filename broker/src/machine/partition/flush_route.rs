@@ -4,7 +4,8 @@
 //! disk's bandwidth is the limit. The flushes of busy topics then wait in a backlog, where they grow with their logs. Segment syncs take
 //! the large ones, and each commit takes a few of the others. [`Balance`] sets the two shares by what the disk writes.
 //!
-//! A backlog of many logs asks the directory's budget for room to grow, unless a light producer waits in it (J7).
+//! A backlog of many logs asks the directory's budget for room to grow, unless a light producer waits in it (J7). On a slow disk, commits are
+//! compressed while flushes queue (J8).
 
 mod balance;
 #[cfg(test)]
@@ -50,6 +51,8 @@ pub(crate) struct FlushRoute<T> {
     /// From before flushes began to queue. Later commits also wait behind the syncs.
     idle_commit_time: Duration,
     queue: Queue,
+    /// When a backlog last ended.
+    ended_at: Option<MonoTime>,
     window: Option<Window>,
     traffic: Traffic,
 }
@@ -74,12 +77,14 @@ struct Queue {
 }
 
 /// One measurement of the current split.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Window {
     began: MonoTime,
     /// The directory's count of written bytes at that time.
     written_bytes: u64,
     journaled_bytes: u64,
+    /// The part of `journaled_bytes` that compression saved.
+    saved_bytes: u64,
     direct_bytes: u64,
     /// The flushes that have left the backlog.
     served_count: usize,
@@ -97,6 +102,7 @@ impl<T: Pending> FlushRoute<T> {
             may_grow: false,
             idle_commit_time: Duration::ZERO,
             queue: Queue::default(),
+            ended_at: None,
             window: None,
             traffic: Traffic::default(),
         }
@@ -157,6 +163,12 @@ impl<T: Pending> FlushRoute<T> {
         self.queue.is_present(self.queue.active_at) && now.since(self.queue.active_at) < WINDOW_TIME
     }
 
+    /// Whether the next commit should be compressed. That can end the queue, so it goes on for a while without one.
+    pub(crate) fn should_compress(&self, now: MonoTime) -> bool {
+        let has_queued = self.window.is_some() || self.ended_at.is_some_and(|at| now.since(at) < COMPRESSION_TIME);
+        has_queued && self.balance.gains_by_compression(now)
+    }
+
     /// The oldest flushes that are worth a sync of their segments, if more syncs may begin. One thread writes them out together, so
     /// that they share a write of the file system's log. Their size must come back in [`SegmentSyncs::backlog_bytes`].
     pub(crate) fn next_syncs(&mut self) -> Option<(Vec<T>, usize)> {
@@ -193,7 +205,7 @@ impl<T: Pending> FlushRoute<T> {
 
     /// A commit has ended. `written_bytes`: all that the directory's files have brought to the disk so far.
     pub(crate) fn committed(&mut self, now: MonoTime, commit: Commit, written_bytes: u64) {
-        let Commit { bytes, took, cpu_time, left_backlog } = commit;
+        let Commit { bytes, saved_bytes, took, cpu_time, left_backlog } = commit;
         let is_small = bytes < QUEUED_COMMIT_BYTES;
         // Small commits that are slow show a slow disk, which more syncs would not help. They can only prolong a queue.
         let is_slow = self.queue.is_slow(took, is_small) && !(is_small && self.window.is_none());
@@ -202,6 +214,7 @@ impl<T: Pending> FlushRoute<T> {
         self.queue.note(now, took, is_slow || left_backlog);
         if let Some(window) = &mut self.window {
             window.journaled_bytes += bytes as u64;
+            window.saved_bytes += saved_bytes;
         }
         self.review(now, written_bytes);
     }
@@ -259,7 +272,10 @@ impl<T: Pending> FlushRoute<T> {
         match &self.window {
             None if self.queue.is_present(now) => self.idle_commit_time = self.queue.base_time.unwrap_or_default(),
             None => return,
-            Some(_) if self.queue.is_gone(now) => return self.end_backlog(),
+            Some(_) if self.queue.is_gone(now) => {
+                self.ended_at = Some(now);
+                return self.end_backlog();
+            }
             Some(window) if now.since(window.began) < WINDOW_TIME => return,
             Some(window) => {
                 let seconds = now.since(window.began).as_secs_f64();
@@ -268,6 +284,7 @@ impl<T: Pending> FlushRoute<T> {
                     written_rate: written_bytes.saturating_sub(window.written_bytes) as f64 / seconds,
                     direct_share: window.direct_bytes as f64
                         / (window.direct_bytes + window.journaled_bytes).max(1) as f64,
+                    saved_share: (window.saved_bytes as f64 / window.journaled_bytes.max(1) as f64).min(1.0),
                     backlog_seconds: seconds * self.backlog.len() as f64 / window.served_count.max(1) as f64,
                     was_queueing: self.queue.absent_at <= window.began,
                 };
@@ -278,13 +295,15 @@ impl<T: Pending> FlushRoute<T> {
         self.may_grow = !self.traffic.find_light_producer_in_backlog(now) && !self.is_journal_only();
         self.backlog_peak_count = self.backlog.len().max(self.backlog_peak_count * 7 / 8);
         self.traffic.decay(now);
-        self.window = Some(Window { began: now, written_bytes, journaled_bytes: 0, direct_bytes: 0, served_count: 0 });
+        self.window = Some(Window { began: now, written_bytes, ..Window::default() });
     }
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Commit {
     pub bytes: usize,
+    /// By compression.
+    pub saved_bytes: u64,
     pub took: Duration,
     /// The part of `took` in which its thread ran or waited for a processor. Only needed from [`QUEUED_COMMIT_BYTES`] on.
     pub cpu_time: Duration,
@@ -351,5 +370,7 @@ const QUEUE_TIME_MIN: Duration = Duration::from_millis(5);
 const BASE_TIME_MIN: Duration = Duration::from_micros(100);
 /// A queue counts as present, or as gone, after this long.
 const HOLD_TIME: Duration = Duration::from_millis(100);
+/// After this time without a queue, uncompressed commits show whether the disk is still the limit.
+const COMPRESSION_TIME: Duration = Duration::from_secs(3);
 /// Long enough that the writes in flight at its ends hardly change a measurement.
 const WINDOW_TIME: Duration = Duration::from_millis(400);

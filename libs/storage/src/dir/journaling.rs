@@ -18,6 +18,14 @@ impl LogDir {
         self.change("starting the journal", || self.journal.start(&self.state, &self.meta, id, bytes_max))
     }
 
+    /// Lets a running journal compress its frames. Until it is closed, 0.7.0 and older releases refuse the directory.
+    ///
+    /// # Errors
+    /// [`OpenError::LogDirOffline`], or a shortage. The journal works without compression.
+    pub fn allow_journal_compression(&self) -> Result<(), OpenError> {
+        self.change("allowing the journal to compress", || self.journal.allow_compression(&self.state, &self.meta))
+    }
+
     /// Syncs segments so that the journal can be reused; returns when to call again. Blocks on the disk.
     ///
     /// # Errors

@@ -7,7 +7,7 @@ use thalweg_model::{NodeId, TopicId, TopicPartition};
 use thalweg_world::disk::Disk;
 
 use crate::checkpoint;
-use crate::dir_state::meta_properties::{self, MetaError, MetaProperties};
+use crate::dir_state::meta_properties::{self, JournalName, MetaError, MetaProperties};
 use crate::error::LogDirError;
 
 /// The identity of the broker that opens a log directory.
@@ -74,20 +74,25 @@ pub(crate) fn check_meta(disk: &dyn Disk, path: &Path, identity: &DirIdentity) -
     }
     if meta.directory_id.is_none() {
         meta.directory_id = Some(identity.new_directory_id);
-        write_meta(disk, path, &meta, journal_id(disk, path).map_err(io)?).map_err(io)?;
+        write_meta(disk, path, &meta, journal_name(disk, path).map_err(io)?).map_err(io)?;
     }
     Ok(meta)
 }
 
-pub(crate) fn write_meta(disk: &dyn Disk, path: &Path, meta: &MetaProperties, journal: Option<u64>) -> io::Result<()> {
-    let text = journal.map_or_else(|| meta.encode(), |id| meta.encode_with_journal(id));
+pub(crate) fn write_meta(
+    disk: &dyn Disk,
+    path: &Path,
+    meta: &MetaProperties,
+    journal: Option<JournalName>,
+) -> io::Result<()> {
+    let text = journal.map_or_else(|| meta.encode(), |journal| meta.encode_with_journal(journal));
     checkpoint::replace(disk, &path.join(META), text.as_bytes())
 }
 
-/// See [`meta_properties::journal_id`].
-pub(crate) fn journal_id(disk: &dyn Disk, path: &Path) -> io::Result<Option<u64>> {
+/// See [`meta_properties::journal_name`].
+pub(crate) fn journal_name(disk: &dyn Disk, path: &Path) -> io::Result<Option<JournalName>> {
     let bytes = checkpoint::read_small(disk, &path.join(META))?.unwrap_or_default();
-    Ok(meta_properties::journal_id(&String::from_utf8_lossy(&bytes)))
+    Ok(meta_properties::journal_name(&String::from_utf8_lossy(&bytes)))
 }
 
 /// Reads the mark of a clean stop and removes it, durably.

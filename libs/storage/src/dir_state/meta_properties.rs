@@ -11,6 +11,14 @@ pub struct MetaProperties {
     pub directory_id: Option<TopicId>,
 }
 
+/// The journal that a log dir depends on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct JournalName {
+    pub id: u64,
+    /// A release that cannot read compressed frames would take them for a torn end, so it must refuse the directory.
+    pub may_compress: bool,
+}
+
 /// Why a `meta.properties` cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MetaError {
@@ -28,15 +36,16 @@ impl MetaProperties {
     }
 
     /// Kafka and older releases refuse this version. They would lose the records that only the journal has.
-    pub(crate) fn encode_with_journal(&self, journal_id: u64) -> String {
-        self.encode().replacen("version=1", &format!("version={JOURNAL_VERSION}\njournal.id={journal_id}"), 1)
+    pub(crate) fn encode_with_journal(&self, journal: JournalName) -> String {
+        let version = if journal.may_compress { COMPRESSED_JOURNAL_VERSION } else { JOURNAL_VERSION };
+        self.encode().replacen("version=1", &format!("version={version}\njournal.id={}", journal.id), 1)
     }
 
     pub(crate) fn parse(bytes: &[u8]) -> Result<MetaProperties, MetaError> {
         let malformed = |detail: &str| MetaError::Malformed(detail.to_owned());
         let text = std::str::from_utf8(bytes).map_err(|_| malformed("meta.properties is no text"))?;
         match property(text, "version").as_deref() {
-            Some("1" | JOURNAL_VERSION) => {}
+            Some("1" | JOURNAL_VERSION | COMPRESSED_JOURNAL_VERSION) => {}
             Some("0") => return Err(malformed("meta.properties has version 0, from before KRaft")),
             Some(version) if version.parse::<u32>().is_ok() => return Err(MetaError::NewerVersion(version.to_owned())),
             _ => return Err(malformed("meta.properties has no version")),
@@ -56,13 +65,16 @@ impl MetaProperties {
     }
 }
 
-/// The id of the journal that the directory depends on. An unreadable id matches no frame, so the journal counts as damaged.
-pub(crate) fn journal_id(text: &str) -> Option<u64> {
+/// An unreadable id matches no frame, so the journal counts as damaged.
+pub(crate) fn journal_name(text: &str) -> Option<JournalName> {
+    let version = property(text, "version").unwrap_or_default();
+    let may_compress = version == COMPRESSED_JOURNAL_VERSION;
     let id = property(text, "journal.id").and_then(|id| id.parse().ok());
-    id.or((property(text, "version").as_deref() == Some(JOURNAL_VERSION)).then_some(0))
+    Some(JournalName { id: id.or((may_compress || version == JOURNAL_VERSION).then_some(0))?, may_compress })
 }
 
 const JOURNAL_VERSION: &str = "1001";
+const COMPRESSED_JOURNAL_VERSION: &str = "1002";
 
 /// The value of a key in a Java properties text, as far as these files use that format.
 pub(crate) fn property(text: &str, key: &str) -> Option<String> {

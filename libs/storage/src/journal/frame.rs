@@ -5,6 +5,8 @@
 //! entry: token of a segment (8), position in the segment (4), length (4), bytes
 //! ```
 //!
+//! If the length has its highest bit set, the entries are one zstd frame, and the other bits count the stored bytes.
+//!
 //! A frame starts at a multiple of [`BLOCK_BYTES`], so a torn write cannot touch an earlier frame. The journal id is random and
 //! unknown to clients, so records in a reused file cannot pass for a frame.
 
@@ -15,10 +17,13 @@ use bytes::{Buf, BufMut};
 use thalweg_wire::batch::checksum;
 use thalweg_world::disk::DiskFile;
 
+use super::compression::Compression;
+
 pub(super) const BLOCK_BYTES: usize = 4096;
 pub(super) const FRAME_BYTES_MAX: usize = 4 << 20;
 const HEADER_BYTES: usize = 40;
 const ENTRY_HEADER_BYTES: usize = 16;
+const COMPRESSED: u32 = 1 << 31;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
@@ -41,11 +46,14 @@ pub(super) struct Entry<'a> {
 pub(super) struct Frame {
     buffer: Vec<u8>,
     len: usize,
+    is_compressed: bool,
+    /// The entries of a compressed frame that was read.
+    decompressed: Vec<u8>,
 }
 
 impl Frame {
     pub(super) fn clear(&mut self) {
-        self.len = HEADER_BYTES;
+        (self.len, self.is_compressed) = (HEADER_BYTES, false);
     }
 
     /// On disk.
@@ -71,11 +79,19 @@ impl Frame {
         Ok(is_whole)
     }
 
+    /// No entry may be pushed afterwards.
+    pub(super) fn compress(&mut self, compression: &mut Compression) {
+        if let Some(bytes) = compression.apply(&self.buffer[HEADER_BYTES..self.len]) {
+            (self.len, self.is_compressed) = (HEADER_BYTES + bytes.len(), true);
+            self.buffer[HEADER_BYTES..self.len].copy_from_slice(bytes);
+        }
+    }
+
     pub(super) fn seal(&mut self, header: Header) -> &[u8] {
         let (len, padded_len) = (self.len, self.padded_len());
         self.part(len..padded_len).fill(0);
         let mut fields = &mut self.buffer[4..HEADER_BYTES];
-        fields.put_u32(len as u32);
+        fields.put_u32(len as u32 | if self.is_compressed { COMPRESSED } else { 0 });
         fields.put_u64(header.journal_id);
         fields.put_u64(header.sequence);
         fields.put_u64(header.oldest_needed);
@@ -91,7 +107,8 @@ impl Frame {
             return Ok(None);
         }
         let mut fields = &self.buffer[..HEADER_BYTES];
-        let (crc, len) = (fields.get_u32(), fields.get_u32() as usize);
+        let (crc, flagged_len) = (fields.get_u32(), fields.get_u32());
+        let len = (flagged_len & !COMPRESSED) as usize;
         let header = Header {
             journal_id: fields.get_u64(),
             sequence: fields.get_u64(),
@@ -101,14 +118,20 @@ impl Frame {
         if header.journal_id != journal_id || !(HEADER_BYTES..=FRAME_BYTES_MAX).contains(&len) {
             return Ok(None);
         }
-        self.len = len;
-        let is_whole = file.read_at(self.part(0..len), position)? == len;
-        Ok((is_whole && checksum(&self.buffer[4..len]) == crc).then_some(header))
+        (self.len, self.is_compressed) = (len, flagged_len & COMPRESSED != 0);
+        if file.read_at(self.part(0..len), position)? < len || checksum(&self.buffer[4..len]) != crc {
+            return Ok(None);
+        }
+        if self.is_compressed {
+            // Its checksum is right, so it is no torn write.
+            self.decompressed = zstd::bulk::decompress(&self.buffer[HEADER_BYTES..len], FRAME_BYTES_MAX)?;
+        }
+        Ok(Some(header))
     }
 
     /// Of a frame that was read.
     pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
-        let mut rest = &self.buffer[HEADER_BYTES..self.len];
+        let mut rest = if self.is_compressed { &self.decompressed } else { &self.buffer[HEADER_BYTES..self.len] };
         std::iter::from_fn(move || {
             let (token, position, len) = (rest.try_get_u64().ok()?, rest.try_get_u32().ok()?, rest.try_get_u32().ok()?);
             Some(Entry { token, position, bytes: rest.split_off(..len as usize)? })

@@ -1,9 +1,10 @@
-//! The journal of a log dir: one sync makes small appends to many logs durable (REPLICATION J1 to J5).
+//! The journal of a log dir: one sync makes small appends to many logs durable (REPLICATION J1 to J5, J8).
 //!
 //! Records are written to their segments as usual. A flush copies the new bytes into a frame of the journal and syncs only that.
 //! The journal has two files. While one takes frames, a checkpoint syncs the segments named in the other, which is then reused.
 //! The directory's tail buffer is open while the journal runs, and the journal's maintenance expires it.
 
+mod compression;
 mod frame;
 pub(crate) mod marker;
 pub(crate) mod replay;
@@ -24,7 +25,7 @@ use self::marker::{JournaledSegment, PendingEntry};
 use self::writer::Writer;
 use crate::dir_state::DirState;
 use crate::dir_state::identity;
-use crate::dir_state::meta_properties::MetaProperties;
+use crate::dir_state::meta_properties::{JournalName, MetaProperties};
 
 /// A flush of more bytes syncs its segment, because writing them twice would cost more than the sync that it saves.
 /// Below this size, the ticket's holder chooses between the journal and the segment.
@@ -75,13 +76,25 @@ impl Journal {
         }
 
         let writer = Writer::create(dir, id, bytes_max)?;
-        identity::write_meta(&*dir.disk, &dir.path, meta, Some(id))?;
+        identity::write_meta(&*dir.disk, &dir.path, meta, Some(JournalName { id, may_compress: false }))?;
         *self.writer.lock() = Some(writer);
 
         // The id is random, so markers from other journals match no token of this one.
         self.next_token.store(id, Ordering::Relaxed);
         self.exists.store(true, Ordering::Release);
         dir.tail_buffer.open();
+        Ok(())
+    }
+
+    /// Gives `meta.properties` the version of compressed frames, before the first is written. Does nothing without a journal.
+    pub(crate) fn allow_compression(&self, dir: &DirState, meta: &MetaProperties) -> io::Result<()> {
+        // Keeps the journal from being closed meanwhile.
+        let _checkpoint = self.checkpoint.lock();
+        let id = self.writer.lock().as_ref().filter(|writer| !writer.can_compress()).map(Writer::id);
+        if let Some(id) = id {
+            identity::write_meta(&*dir.disk, &dir.path, meta, Some(JournalName { id, may_compress: true }))?;
+            self.writer.lock().iter_mut().for_each(Writer::allow_compression);
+        }
         Ok(())
     }
 
@@ -94,7 +107,7 @@ impl Journal {
         checkpoint.unsynced.extend(self.writer.lock().take().into_iter().flat_map(Writer::into_segments));
         sync_segments(dir, &mut checkpoint.unsynced, 0)?;
 
-        if identity::journal_id(&*dir.disk, &dir.path)?.is_some() || self.exists() {
+        if identity::journal_name(&*dir.disk, &dir.path)?.is_some() || self.exists() {
             identity::write_meta(&*dir.disk, &dir.path, meta, None)?;
             self.exists.store(false, Ordering::Release);
             remove_files(&*dir.disk, &dir.path)?;
@@ -102,9 +115,14 @@ impl Journal {
         Ok(())
     }
 
-    /// Makes as many entries durable as fit in the journal, and sets those to `None`.
-    pub(crate) fn commit(&self, dir: &DirState, entries: &mut [&mut Option<PendingEntry>]) -> io::Result<()> {
-        self.writer.lock().as_mut().map_or(Ok(()), |writer| writer.commit(dir, entries))
+    /// Makes as many entries durable as fit in the journal, and sets those to `None`. Returns the bytes that compression saved.
+    pub(crate) fn commit(
+        &self,
+        dir: &DirState,
+        entries: &mut [&mut Option<PendingEntry>],
+        should_compress: bool,
+    ) -> io::Result<u64> {
+        self.writer.lock().as_mut().map_or(Ok(0), |writer| writer.commit(dir, entries, should_compress))
     }
 
     /// Does the checkpoint work that is due; returns when to call again.

@@ -38,10 +38,10 @@ struct StoredFrame {
 /// Replays and removes the journal of a log dir, if it has one. Logs that a damaged journal may leave incomplete are marked as
 /// damaged.
 pub(crate) fn replay(disk: &Arc<dyn Disk>, dir: &Path, meta: &MetaProperties) -> io::Result<()> {
-    if let Some(journal_id) = identity::journal_id(&**disk, dir)? {
+    if let Some(journal) = identity::journal_name(&**disk, dir)? {
         let mut targets = targets(disk, dir)?;
         if !targets.is_empty() {
-            let (frames, is_intact) = needed_frames(&**disk, dir, journal_id)?;
+            let (frames, is_intact) = needed_frames(&**disk, dir, journal.id)?;
             let bytes = apply(&frames, &mut targets)?;
             if !is_intact {
                 error!(dir = %dir.display(), logs = targets.len(), "the journal is damaged or missing; its logs need repair");

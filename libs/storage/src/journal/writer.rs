@@ -7,6 +7,7 @@ use std::sync::Arc;
 use thalweg_model::mutant;
 use thalweg_world::disk::{DiskFile, OpenMode};
 
+use super::compression::Compression;
 use super::frame::{BLOCK_BYTES, Frame, Header};
 use super::marker::{JournaledSegment, PendingEntry};
 use super::schedule::Usage;
@@ -25,6 +26,10 @@ pub(super) struct Writer {
     is_full: bool,
     is_other_missing: bool,
     frame: Frame,
+    /// `Some` once `meta.properties` has the version of compressed frames.
+    compression: Option<Compression>,
+    /// What compression has saved in `active`. It counts as used, because a checkpoint and a replay must write these bytes too.
+    saved_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -53,6 +58,8 @@ impl Writer {
             is_full: false,
             is_other_missing: false,
             frame: Frame::default(),
+            compression: None,
+            saved_bytes: 0,
         };
 
         writer.other.file.write_at(&[0; BLOCK_BYTES], 0)?;
@@ -63,9 +70,21 @@ impl Writer {
         Ok(writer)
     }
 
+    pub(super) fn id(&self) -> u64 {
+        self.next.journal_id
+    }
+
+    pub(super) fn can_compress(&self) -> bool {
+        self.compression.is_some()
+    }
+
+    pub(super) fn allow_compression(&mut self) {
+        self.compression.get_or_insert_default();
+    }
+
     pub(super) fn usage(&self) -> Usage {
         Usage {
-            bytes: self.active.position,
+            bytes: self.active.position + self.saved_bytes,
             bytes_max: self.file_bytes_max,
             segment_count: self.segments.len(),
             is_full: self.is_full,
@@ -77,26 +96,43 @@ impl Writer {
         self.segments
     }
 
-    pub(super) fn commit(&mut self, dir: &DirState, entries: &mut [&mut Option<PendingEntry>]) -> io::Result<()> {
-        let mut included = Vec::with_capacity(entries.len());
+    /// Returns the bytes that compression saved.
+    pub(super) fn commit(
+        &mut self,
+        dir: &DirState,
+        entries: &mut [&mut Option<PendingEntry>],
+        should_compress: bool,
+    ) -> io::Result<u64> {
+        let (mut included, saved_before) = (Vec::with_capacity(entries.len()), self.saved_bytes);
         self.frame.clear();
         for slot in entries {
             let Some(entry) = &**slot else { continue };
             if !self.frame.has_room(entry.range.len()) {
-                self.finish_frame(dir, &mut included)?;
+                self.finish_frame(dir, &mut included, should_compress)?;
             }
             if self.frame.push(entry.segment.token, &*entry.file, &entry.range)? {
                 included.push(&mut **slot);
             }
         }
-        self.finish_frame(dir, &mut included)
+        self.finish_frame(dir, &mut included, should_compress)?;
+        Ok(self.saved_bytes - saved_before)
     }
 
-    fn finish_frame(&mut self, dir: &DirState, included: &mut Vec<&mut Option<PendingEntry>>) -> io::Result<()> {
-        if !included.is_empty() && self.make_room(dir)? {
+    fn finish_frame(
+        &mut self,
+        dir: &DirState,
+        included: &mut Vec<&mut Option<PendingEntry>>,
+        should_compress: bool,
+    ) -> io::Result<()> {
+        let plain_bytes = self.frame.padded_len() as u64;
+        if let Some(compression) = self.compression.as_mut().filter(|_| should_compress && !included.is_empty()) {
+            self.frame.compress(compression);
+        }
+        if !included.is_empty() && self.make_room(dir, plain_bytes)? {
             if !mutant!("journal-commit") {
                 self.write_frame(dir)?;
             }
+            self.saved_bytes += plain_bytes - self.frame.padded_len() as u64;
             for slot in included.iter_mut() {
                 let segment = slot.take().map(|entry| entry.segment);
                 self.segments.extend(segment.filter(|segment| segment.is_new_in(self.first_active)));
@@ -108,17 +144,20 @@ impl Writer {
     }
 
     /// Whether the frame fits. The file grows ahead with zeros, because syncing an overwrite is about twice as fast as an append.
-    fn make_room(&mut self, dir: &DirState) -> io::Result<bool> {
-        let frame_bytes = self.frame.padded_len() as u64;
-        let end = self.active.position + frame_bytes;
+    fn make_room(&mut self, dir: &DirState, plain_bytes: u64) -> io::Result<bool> {
         // One block is kept for the frame that ends a checkpoint.
+        if self.usage().bytes + plain_bytes + BLOCK > self.file_bytes_max {
+            self.is_full = true;
+            return Ok(false);
+        }
+        let end = self.active.position + self.frame.padded_len() as u64;
         if end + BLOCK <= self.active.len {
             return Ok(true);
         }
 
-        let ahead = if frame_bytes * 4 < GROWTH_BYTES_MAX { end.min(GROWTH_BYTES_MAX) } else { BLOCK };
+        let ahead = if plain_bytes * 4 < GROWTH_BYTES_MAX { end.min(GROWTH_BYTES_MAX) } else { BLOCK };
         let len = (end + ahead).min(self.file_bytes_max);
-        self.is_full = end + BLOCK > len || dir.space.spare_bytes()? / SPARE_SPACE_DIVISOR < len;
+        self.is_full = dir.space.spare_bytes()? / SPARE_SPACE_DIVISOR < len;
         if !self.is_full {
             self.active.file.write_at(&vec![0; (len - end) as usize], end)?;
             self.active.len = len;
@@ -163,6 +202,7 @@ impl Writer {
         (self.active.position, self.first_active, self.is_full) = (0, self.next.sequence, false);
         // Frees the memory that a burst has left.
         self.frame = Frame::default();
+        (self.compression, self.saved_bytes) = (self.compression.take().map(|_| Compression::default()), 0);
         std::mem::take(&mut self.segments)
     }
 

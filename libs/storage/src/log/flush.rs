@@ -61,20 +61,23 @@ impl FlushTicket {
 
     /// Makes tickets of one log dir durable with one sync of its journal; [`FlushTicket::sync`] then waits for no sync. Tickets that
     /// the journal did not take are unchanged. Blocks on the disk.
-    pub fn write_to_journal<'a>(tickets: impl IntoIterator<Item = &'a mut FlushTicket>) {
+    ///
+    /// `should_compress` takes effect after [`crate::LogDir::allow_journal_compression`]. Returns the bytes that it saved.
+    pub fn write_to_journal<'a>(tickets: impl IntoIterator<Item = &'a mut FlushTicket>, should_compress: bool) -> u64 {
         let mut tickets: Vec<&mut FlushTicket> = tickets.into_iter().collect();
-        let Some(first) = tickets.first() else { return };
+        let Some(first) = tickets.first() else { return 0 };
         let (dir, journal) = (Arc::clone(&first.dir), Arc::clone(&first.journal));
         tickets.retain(|ticket| ticket.work.entry.is_some() && Arc::ptr_eq(&ticket.dir, &dir));
 
         let mut entries: Vec<_> = tickets.iter_mut().map(|ticket| &mut ticket.work.entry).collect();
-        if let Err(cause) = journal.commit(&dir, &mut entries) {
-            // Each ticket reports it if the dir went offline.
-            dir.log_error("writing the journal", cause);
-        }
+        // Each ticket reports an error if the dir went offline.
+        let saved_bytes = journal
+            .commit(&dir, &mut entries, should_compress)
+            .map_err(|cause| dir.log_error("writing the journal", cause));
 
         // A ticket with an entry has no other file than that entry's segment.
         tickets.into_iter().filter(|ticket| ticket.work.entry.is_none()).for_each(|ticket| ticket.work.files.clear());
+        saved_bytes.unwrap_or(0)
     }
 
     /// Syncs; blocks for as long as the disk takes. A failed sync takes the log dir offline and is never retried. If a

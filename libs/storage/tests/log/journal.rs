@@ -44,6 +44,8 @@ struct Broker {
     now: MonoTime,
     tag: i64,
     journaled_count: usize,
+    /// By compression, which every commit asks for.
+    saved_bytes: u64,
 }
 
 impl Broker {
@@ -53,7 +55,8 @@ impl Broker {
         let config = LogConfig { segment_bytes, index_interval_bytes: 200, ..LogConfig::default() };
         let create = |index| dir.create_partition(&partition(index), TOPIC_ID, config.clone()).unwrap();
         let (logs, expected) = ((0..log_count).map(create).collect(), vec![Expected::default(); log_count]);
-        Broker { disk, dir, logs, expected, config, now: MonoTime::default(), tag: 0, journaled_count: 0 }
+        let now = MonoTime::default();
+        Broker { disk, dir, logs, expected, config, now, tag: 0, journaled_count: 0, saved_bytes: 0 }
     }
 
     /// Each log has a marker, and three records that only the journal has on disk.
@@ -87,7 +90,7 @@ impl Broker {
         let waiting =
             |tickets: &[Option<FlushTicket>]| tickets.iter().flatten().filter_map(FlushTicket::journal_bytes).count();
         let before = waiting(&tickets);
-        FlushTicket::write_to_journal(tickets.iter_mut().flatten());
+        self.saved_bytes += FlushTicket::write_to_journal(tickets.iter_mut().flatten(), true);
         self.journaled_count += before - waiting(&tickets);
         for ((log, expected), ticket) in self.logs.iter_mut().zip(&mut self.expected).zip(tickets) {
             let Some(ticket) = ticket else { continue };
@@ -236,7 +239,7 @@ fn a_ticket_that_waited_covers_later_records_by_either_route() {
         broker.append(0, 2).unwrap();
         ticket.extend();
         if uses_journal {
-            FlushTicket::write_to_journal([&mut ticket]);
+            FlushTicket::write_to_journal([&mut ticket], false);
             assert_eq!(ticket.journal_bytes(), None);
         }
         // Too late for this ticket.
@@ -483,11 +486,16 @@ fn a_failed_directory_drops_its_buffered_appends() {
 }
 
 /// Entries too large for the tail buffer, between small ones and flushes that sync the segment although they have an entry.
+/// The later ones are compressed, and a release that cannot read those must find another version.
 #[test]
 fn a_power_cut_keeps_medium_flushes_whichever_way_they_went() {
     let run = |broker: &mut Broker| {
         broker.dir.start_journal(77, 4 << 20).ok()?;
-        for step in 0..6 {
+        for step in 0..7 {
+            if step == 3 {
+                assert_eq!(broker.saved_bytes, 0);
+                broker.dir.allow_journal_compression().ok()?;
+            }
             (0..3).try_for_each(|index| broker.append(index, if step == 1 { 1 } else { 1200 }))?;
             if step == 3 {
                 let ticket = broker.logs[0].flush_ticket()?;
@@ -509,12 +517,34 @@ fn a_power_cut_keeps_medium_flushes_whichever_way_they_went() {
         let is_finished = run(&mut broker).is_some();
         broker.check(&broker.power_cut(), &format!("operation {stop}"));
         broker.check(&torn(&broker.disk, &mut state), &format!("operation {stop}"));
+        if broker.saved_bytes > 0 {
+            let meta = broker.power_cut().contents(&dir_path().join("meta.properties")).unwrap();
+            assert!(meta.starts_with(b"version=1002\n"), "operation {stop}");
+        }
         if is_finished {
-            assert_eq!(broker.journaled_count, 14);
+            assert_eq!(broker.journaled_count, 17);
+            assert!(broker.saved_bytes > 100_000, "{}", broker.saved_bytes);
             break;
         }
         assert!(stop < 1000, "the history fails without a fault");
     }
+}
+
+#[test]
+fn compressed_frames_are_bounded_by_the_bytes_of_their_replay() {
+    let mut broker = Broker::new(1, 1 << 30);
+    broker.dir.start_journal(77, 1 << 20).unwrap();
+    broker.dir.allow_journal_compression().unwrap();
+    for _ in 0..30 {
+        broker.append(0, 1200).and_then(|()| broker.flush_around(|_| Some(()))).unwrap();
+    }
+    let journaled_bytes = broker.journaled_count * broker.expected[0].written.len() / 30;
+    assert!((400 << 10..=512 << 10).contains(&journaled_bytes), "{journaled_bytes}");
+    assert!(broker.journal_bytes() < journaled_bytes * 3 / 4, "{}", broker.journal_bytes());
+    broker.check(&broker.power_cut(), "full");
+
+    broker.shut_down().unwrap();
+    assert!(broker.power_cut().contents(&dir_path().join("meta.properties")).unwrap().starts_with(b"version=1\n"));
 }
 
 /// Method: one more sync than the roll needs would fail.

@@ -25,7 +25,7 @@ fn produce(logs: &mut [PartitionLog], epoch: i32) -> Option<()> {
         log.append(&batch(1, 1), Timestamp(1000), LeaderEpoch(epoch), AppendOrigin::Client).ok()?;
         tickets.push(log.flush_ticket()?);
     }
-    FlushTicket::write_to_journal(&mut tickets);
+    FlushTicket::write_to_journal(&mut tickets, false);
     logs.iter_mut().zip(tickets).try_for_each(|(log, ticket)| log.flushed(ticket.sync()).ok().map(drop))
 }
 

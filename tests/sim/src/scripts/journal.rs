@@ -90,7 +90,7 @@ fn journal_ticket(log: &mut PartitionLog) -> FlushTicket {
 }
 
 fn commit(log: &mut PartitionLog, mut ticket: FlushTicket) -> Result<()> {
-    FlushTicket::write_to_journal([&mut ticket]);
+    FlushTicket::write_to_journal([&mut ticket], false);
     log.flushed(ticket.sync())?;
     Ok(())
 }

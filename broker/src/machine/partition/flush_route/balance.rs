@@ -33,6 +33,8 @@ pub(super) struct Measurement {
     pub written_rate: f64,
     /// The part of the flushed bytes that bypassed the journal, from 0 to 1.
     pub direct_share: f64,
+    /// The part of the journal's bytes that compression saved, from 0 to 1.
+    pub saved_share: f64,
     /// How long the backlog at its end would take to serve.
     pub backlog_seconds: f64,
     /// Flushes queued throughout.
@@ -55,14 +57,22 @@ impl Balance {
 
     /// The split while flushes queue.
     pub(super) fn split(&self, now: MonoTime) -> Split {
-        let is_known = self.bandwidth.as_ref().is_some_and(|known| now.since(known.measured_at) < BANDWIDTH_AGE_MAX);
-        if !is_known || self.level == LEVEL_MAX {
+        if self.current_bandwidth(now).is_none() || self.level == LEVEL_MAX {
             return Split::JOURNAL_ONLY;
         }
         // Beyond the largest commit, the syncs become fewer instead.
         let level = self.level.min(LEVEL_OF_LARGEST_COMMIT);
         let commit_bytes = (COMMIT_BYTES_MIN << (level / 4)) * (4 + level as usize % 4) / 4;
         Split { sync_count_max: SYNC_COUNT_MAX >> (self.level - level).div_ceil(4), commit_bytes }
+    }
+
+    /// Whether the disk is slower than compression. Not while its bandwidth is measured, which compressed commits might not fill.
+    pub(super) fn gains_by_compression(&self, now: MonoTime) -> bool {
+        self.current_bandwidth(now).is_some_and(|known| known.peak < COMPRESSION_RATE)
+    }
+
+    fn current_bandwidth(&self, now: MonoTime) -> Option<&Bandwidth> {
+        self.bandwidth.as_ref().filter(|known| now.since(known.measured_at) < BANDWIDTH_AGE_MAX)
     }
 
     /// What the disk writes in `time`; 0 if that is not known.
@@ -74,6 +84,7 @@ impl Balance {
         let rate = found.written_rate;
         if found.split == Split::JOURNAL_ONLY {
             match &mut self.bandwidth {
+                _ if found.saved_share > 0.0 => {}
                 _ if found.was_queueing => {
                     self.bandwidth = Some(Bandwidth { peak: rate, recent: rate, measured_at: now })
                 }
@@ -87,8 +98,9 @@ impl Balance {
         let Some(known) = &mut self.bandwidth else { return };
         known.recent += (rate - known.recent) / 4.0;
         known.peak = known.peak.max(known.recent);
-        // The segments save half of their share. A smaller loss than that leaves the rate above the journal's.
-        if rate >= known.peak * (1.0 - LOSS_MAX.min(found.direct_share / 2.0)) {
+        // Without compression, the segments save half of their share. A smaller loss than that leaves the rate above the journal's.
+        let saving = found.direct_share * (1.0 - found.saved_share) / (2.0 - found.saved_share);
+        if rate >= known.peak * (1.0 - LOSS_MAX.min(saving)) {
             let step = if rate >= known.peak * FULL_RATIO { 2 } else { 1 };
             (self.level, self.low_rate) = (self.level.saturating_sub(step), None);
             return;
@@ -126,5 +138,7 @@ const LOSS_MAX: f64 = 0.12;
 const SHORT_BACKLOG_SECONDS: f64 = 0.1;
 const FULL_RATIO: f64 = 0.95;
 const NEAR_RATIO: f64 = 0.75;
+/// In bytes a second: about what one thread compresses. A faster disk would wait for it.
+const COMPRESSION_RATE: f64 = 400e6;
 /// Volumes change their bandwidth, for example when a burst allowance ends.
 const BANDWIDTH_AGE_MAX: Duration = Duration::from_secs(60);

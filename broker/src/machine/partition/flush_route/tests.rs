@@ -84,6 +84,8 @@ struct Model {
     is_busy_topic_shared: bool,
     /// `false` hides the commits' times from the machine, so that it never leaves the journal.
     is_adaptive: bool,
+    /// By this factor, compression shrinks a commit.
+    shrinkage: usize,
     logs: Vec<Log>,
     now: f64,
     /// Until when the bytes and the operations are spent.
@@ -111,6 +113,7 @@ impl Model {
             quiet_load: (RECORD_BYTES, 40),
             is_busy_topic_shared: false,
             is_adaptive,
+            shrinkage: 1,
             logs: (0..=log_count).map(|_| Log::default()).collect(),
             now: 0.0,
             busy_until: [0.0; 2],
@@ -201,9 +204,11 @@ impl Model {
             large.into_iter().for_each(|flush| self.sync(vec![flush], None));
             let flushes =
                 Vec::from_iter(self.for_journal.drain(..).chain(small).map(|flush| (flush.0, flush.1.take())));
-            let bytes = flushes.iter().map(|(_, bytes)| bytes).sum();
+            let bytes: usize = flushes.iter().map(|(_, bytes)| bytes).sum();
+            let is_compressed = self.route.should_compress(MonoTime::ZERO.plus(Duration::from_secs_f64(self.now)));
+            let written = if is_compressed { bytes / self.shrinkage } else { bytes };
             let left_backlog = self.route.has_backlog();
-            self.commit = (bytes > 0).then(|| Work { left_backlog, ..self.work(flushes, bytes, 0) });
+            self.commit = (bytes > 0).then(|| Work { left_backlog, ..self.work(flushes, written, 0) });
         }
         if self.checkpoint.is_none() {
             let debt: usize = self.logs.iter().map(|log| log.journaled).sum();
@@ -256,9 +261,10 @@ impl Model {
                     self.written as u64,
                 );
             } else if self.is_adaptive {
+                let saved_bytes = (bytes - work.written) as u64;
                 self.route.committed(
                     now,
-                    Commit { bytes, took, cpu_time: Duration::ZERO, left_backlog: work.left_backlog },
+                    Commit { bytes, saved_bytes, took, cpu_time: Duration::ZERO, left_backlog: work.left_backlog },
                     self.written as u64,
                 );
             }
@@ -305,6 +311,33 @@ fn a_volume_spends_its_operations_to_save_bytes() {
         assert!(rate >= least && rate >= 1.15 * journal_rate, "{log_count} logs: {rate} against {journal_rate}");
         assert!(wait < journal_wait / 2.0, "{log_count} logs: the quiet topic waits {wait} s against {journal_wait}");
     }
+}
+
+#[test]
+fn records_that_shrink_get_most_of_the_bandwidth_where_flushes_must_stay_small() {
+    let rate = |shrinkage| {
+        let mut model = Model { shrinkage, is_busy_topic_shared: true, ..Model::new(VOLUME, 3000, true) };
+        model.run(6.0, 250e6);
+        model.run(10.0, 250e6) / 125e6
+    };
+    let (compressed, plain) = (rate(5), rate(1));
+    assert!(compressed >= 0.75 && compressed >= 1.3 * plain, "{compressed} against {plain}");
+}
+
+#[test]
+fn commits_are_compressed_only_while_a_slow_disk_is_the_limit() {
+    let compresses =
+        |model: &Model| model.route.should_compress(MonoTime::ZERO.plus(Duration::from_secs_f64(model.now)));
+    let mut model = Model::new(VOLUME, 1000, true);
+    let phases = [24e6, 250e6, 24e6].map(|offered| {
+        model.run(10.0, offered);
+        compresses(&model)
+    });
+    assert_eq!(phases, [false, true, false]);
+
+    let mut model = Model::new(Disk { bytes_per_second: 800e6, operations_per_second: 20_000.0, ..VOLUME }, 5000, true);
+    model.run(2.0, 1600e6);
+    assert!(model.backlog_count > 0 && !compresses(&model));
 }
 
 #[test]
@@ -384,6 +417,7 @@ fn only_slow_commits_that_wait_for_the_disk_are_a_queue() {
         let at = |ms| MonoTime::ZERO.plus(Duration::from_millis(ms));
         let commit = |bytes, took, cpu| Commit {
             bytes,
+            saved_bytes: 0,
             took: Duration::from_millis(took),
             cpu_time: Duration::from_millis(cpu),
             left_backlog: false,

@@ -275,8 +275,10 @@ impl Pool {
         let started = Instant::now();
         let bytes: usize = flushes.iter().filter_map(|flush| flush.ticket.journal_bytes()).sum();
         let cpu_before = if bytes >= QUEUED_COMMIT_BYTES { thread_cpu_time() } else { None };
+        let should_compress = self.route.lock().should_compress(self.now());
         self.journal.set_running_since(Some(started));
-        FlushTicket::write_to_journal(flushes.iter_mut().map(|flush| &mut flush.ticket));
+        let saved_bytes =
+            FlushTicket::write_to_journal(flushes.iter_mut().map(|flush| &mut flush.ticket), should_compress);
         self.journal.set_running_since(None);
 
         let mut left_bytes = 0;
@@ -287,7 +289,8 @@ impl Pool {
 
         if !flushes.is_empty() {
             let cpu_time = cpu_before.and_then(|before| thread_cpu_time()?.checked_sub(before)).unwrap_or_default();
-            let commit = Commit { bytes: bytes - left_bytes, took: started.elapsed(), cpu_time, left_backlog };
+            let commit =
+                Commit { bytes: bytes - left_bytes, saved_bytes, took: started.elapsed(), cpu_time, left_backlog };
             observe(&self.metrics.flush_seconds, commit.took);
             self.metrics.flushes.inc();
             self.metrics.journal_bytes.inc_by(commit.bytes as u64);
