@@ -21,6 +21,8 @@ pub(super) struct Traffic {
 #[derive(Debug, Default)]
 struct Producer {
     bytes: u64,
+    /// Since the last measurement.
+    has_written: bool,
     light_since: Option<MonoTime>,
     /// When it last wrote to each.
     topics: BTreeMap<TopicId, MonoTime>,
@@ -44,7 +46,7 @@ impl Traffic {
 
     pub(super) fn count_write(&mut self, now: MonoTime, peer: SocketAddr, topic: TopicId, bytes: u64) {
         let producer = self.producers.entry(peer).or_default();
-        producer.bytes += bytes;
+        (producer.bytes, producer.has_written) = (producer.bytes + bytes, true);
         producer.topics.insert(topic, now);
     }
 
@@ -53,7 +55,9 @@ impl Traffic {
     pub(super) fn find_light_producer_in_backlog(&mut self, now: MonoTime) -> bool {
         let sizes = self.producers.values().map(|producer| producer.bytes);
         let light_bytes = (sizes.clone().sum::<u64>() / 8).min(sizes.max().unwrap_or(0) / 2);
-        for producer in self.producers.values_mut() {
+        // Silence proves nothing: a heavy producer sends no request for seconds while its earlier ones wait.
+        for producer in self.producers.values_mut().filter(|producer| producer.has_written) {
+            producer.has_written = false;
             producer.light_since = (producer.bytes < light_bytes).then(|| producer.light_since.unwrap_or(now));
         }
         let is_light =
@@ -90,3 +94,27 @@ impl Traffic {
 /// A heavy producer can look light for as long as its requests wait for their flushes.
 const LIGHT_TIME_MIN: Duration = Duration::from_millis(1500);
 const PRODUCER_IDLE_MAX: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_heavy_producer_that_waits_for_its_flushes_is_not_light() {
+        let finds_light_producer = |later_bytes: Option<u64>| {
+            let (mut traffic, topic) = (Traffic::default(), TopicId([0; 16]));
+            let peer = |port| SocketAddr::from(([127, 0, 0, 1], port));
+            traffic.count_write(MonoTime::ZERO, peer(1), topic, 10 << 20);
+            (0..20).any(|window| {
+                let now = MonoTime::ZERO.plus(Duration::from_millis(400) * window);
+                traffic.add(topic, 10 << 20);
+                traffic.count_write(now, peer(2), topic, 10 << 20);
+                later_bytes.into_iter().for_each(|bytes| traffic.count_write(now, peer(1), topic, bytes));
+                let found = traffic.find_light_producer_in_backlog(now);
+                traffic.decay(now);
+                found
+            })
+        };
+        assert_eq!([None, Some(1000)].map(finds_light_producer), [false, true]);
+    }
+}
