@@ -238,6 +238,15 @@ class Secured(unittest.TestCase):
         node.cli(*"acl add --principal reader --operation read --topic secret".split())
         node.cli(*"acl add --principal local --operation write --topic secret --host 127.0.0.1".split())
 
+    def test_a_sender_is_listed_once_with_its_own_address(self) -> None:
+        self.node.cli("topic", "create", "listed")
+        self.node.cli(*"acl add --principal shipper --operation write --topic listed".split())
+        headers = {**basic("shipper"), "User-Agent": "Shipper/1.0"}
+        self.assertEqual(post(self.node, "listed", b'{"a":1}', headers, source="127.0.0.7")[0], 200)
+        rows = json.loads(self.node.cli(*"client list --topic listed --format json".split()))
+        shown = [[row[key] for key in ("user", "client_id", "address", "library", "role")] for row in rows]
+        self.assertEqual(shown, [["shipper", "(ingest)", "127.0.0.7", "Shipper/1.0", "writer"]])
+
     def test_a_password_or_a_token_gives_the_rights_of_its_user(self):
         token = self.node.api("login", {"user": "shipper", "password": PASSWORD})["data"]["token"]
         for status, topic, headers in [

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use thalweg_client::raw::{Connection, document};
 use thalweg_client::{Admin, ClientError, Result};
+use thalweg_inspect::clients::{ClientQuery, ClientsReport};
 use thalweg_inspect::compression::DirSample;
 use thalweg_inspect::health::VoterRack;
 use thalweg_inspect::history::{FirstRecord, Position, TopicUsage};
@@ -30,6 +31,12 @@ pub async fn voter_racks(admin: &Admin, node: NodeId) -> Result<Option<Vec<Voter
 /// The broker does not respond.
 pub async fn obstacles(admin: &Admin, node: NodeId) -> Result<Option<Obstacles>> {
     admin.optional_report::<typed::Obstacles>(node, "", Duration::ZERO).await
+}
+
+/// # Errors
+/// The broker does not respond, or the user may not see the clients of the topic.
+pub async fn seen_clients(admin: &Admin, node: NodeId, query: &ClientQuery) -> Result<Option<ClientsReport>> {
+    admin.optional_report::<typed::Clients>(node, &serde_json::json!(query).to_string(), Duration::ZERO).await
 }
 
 /// What compression would save of the batches that a log directory is storing. Takes a few seconds.

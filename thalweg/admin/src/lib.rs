@@ -6,6 +6,7 @@
 pub mod acl;
 pub mod broker;
 pub mod bundle;
+pub mod clients;
 pub mod commands;
 pub mod configs;
 pub mod definitions;

@@ -6,6 +6,7 @@
 
 mod acl;
 mod broker;
+mod client;
 mod cluster;
 mod completion;
 mod container;
@@ -70,6 +71,9 @@ enum Command {
     /// Inspect and delete consumer groups, and reset their offsets
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// See who reads and writes, and which logins are in use
+    #[command(subcommand)]
+    Client(client::ClientCommand),
     /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(txn::TxnCommand),
@@ -124,7 +128,7 @@ enum Command {
     Debug(debug::DebugCommand),
     /// Check that the local node is ready, for containers and service managers
     Health(health::Health),
-    /// Watch topics, groups, lag, throughput and health on one screen
+    /// Watch topics, groups, clients, lag, throughput and health on one screen
     Top(top::Top),
     /// List, add, remove and recover coordinators
     #[command(subcommand)]
@@ -198,6 +202,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Start(verb) => start::run(*verb, ignored_variables("start")).map_err(node_failure),
         Command::Topic(command) => in_runtime(topic::run(command)),
         Command::Group(command) => in_runtime(group::run(command)),
+        Command::Client(command) => in_runtime(client::run(command)),
         Command::Txn(command) => in_runtime(txn::run(command)),
         Command::Schema(command) => in_runtime(schema::run(command)),
         Command::Security(command) => in_runtime(security::run(command)),

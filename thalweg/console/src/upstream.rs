@@ -264,7 +264,7 @@ impl Upstream {
     }
 }
 
-pub(crate) const CLIENT_ID: &str = "thalweg-console";
+pub(crate) const CLIENT_ID: &str = thalweg_admin::clients::CONSOLE_CLIENT_ID;
 const NO_LOGIN: &str = "the console logs in by password or access token; add a SASL listener with SCRAM, or name one with --console-listener";
 const USE_BROKER: &str = "this node is only a coordinator and cannot log in, so open the console of a broker";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

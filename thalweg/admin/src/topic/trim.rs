@@ -12,6 +12,7 @@ use super::protection;
 use crate::failure::Failure;
 use crate::position::{LogOffsets, Position};
 use crate::selection::{Selection, existing};
+use crate::{Notes, clients};
 
 pub struct Trim {
     /// The log start offset before and after.
@@ -65,6 +66,12 @@ impl Trim {
             }
         }
         Ok(())
+    }
+
+    /// Names the live readers and writers of the topics that lose records.
+    pub async fn live_clients(&self, client: &Client) -> Notes {
+        let losing = self.cuts.iter().filter(|(_, (start, to))| to > start).map(|(tp, _)| tp.topic.as_str());
+        clients::live_on(client, &Vec::from_iter(BTreeSet::from_iter(losing))).await.into_values().collect()
     }
 
     /// The topics that a refusal concerns: those that lose records, or all if none does.

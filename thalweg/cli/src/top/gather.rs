@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use thalweg_admin::Notes;
+use thalweg_admin::clients::{ClientQuery, Clients, LIVE_MS};
 use thalweg_admin::commands::Commands;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::gaps::{Gaps, NOT_READ};
@@ -50,6 +51,10 @@ impl Gatherer {
         let topics = self.topics(&cluster, &mut counts, &mut missing).await?;
         let groups = self.groups(&mut counts).await?;
         missing.extend(self.gaps.undated_note());
+        let live = ClientQuery { age_ms_max: Some(LIVE_MS), ..ClientQuery::default() };
+        let Clients { views: mut clients, gaps, .. } = Clients::fetch(&self.client, &live).await?;
+        clients.retain(|view| view.topic.is_some());
+        missing.extend(gaps);
         let picture = Picture {
             cluster_id: cluster.cluster_id.clone().unwrap_or_default(),
             broker_count: cluster.brokers.len(),
@@ -57,6 +62,7 @@ impl Gatherer {
             warnings: health.warnings.into_iter().map(|fault| fault.problem).chain(missing).collect(),
             topics,
             groups,
+            clients,
             took_ms: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
         };
         self.before = Some(counts);

@@ -1,4 +1,4 @@
-//! `thalweg top`: one screen of topics, groups, lag, throughput and health that redraws itself.
+//! `thalweg top`: one screen of topics, groups, clients, lag, throughput and health that redraws itself.
 
 mod gather;
 mod screen;
@@ -21,8 +21,8 @@ use crate::shared::output::print_line;
 use crate::shared::stop::Stop;
 
 #[derive(Debug, Args)]
-#[command(after_help = "Keys: q quits, Tab switches between topics and groups, arrows scroll, s changes the sort\n\
-                        order.")]
+#[command(after_help = "Keys: q quits, Tab switches between topics, groups and clients, arrows scroll, s changes\n\
+                        the sort order.")]
 pub(crate) struct Top {
     /// Refresh interval, in seconds or as 500ms
     #[arg(short, long, default_value = "2s", value_name = "DURATION", value_parser = thalweg_common::values::timeout)]
@@ -112,4 +112,4 @@ fn read_keys() -> mpsc::Receiver<Key> {
 }
 
 const TEXT_COLUMNS: u16 = 120;
-const TEXT_ROWS: u16 = 40;
+const TEXT_ROWS: u16 = 52;

@@ -6,6 +6,7 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Cell, Paragraph, Row, Table};
 use ratatui::{Frame, Terminal};
+use thalweg_admin::clients::ClientView;
 use thalweg_common::format::{bytes, grouped};
 use thalweg_common::text::printable;
 use thalweg_common::time;
@@ -16,11 +17,12 @@ use super::state::{GroupRow, Pane, TopicRow, View};
 pub(super) fn draw(frame: &mut Frame, view: &View) {
     let lines = trouble_lines(view, usize::from(frame.area().width));
     let trouble_rows = u16::try_from(lines.len()).unwrap_or(0);
-    let [head, troubles, topics, groups, foot] = Layout::vertical([
+    let [head, troubles, topics, groups, clients, foot] = Layout::vertical([
         Constraint::Length(1),
         Constraint::Length(trouble_rows),
-        Constraint::Fill(1),
-        Constraint::Fill(1),
+        Constraint::Fill(3),
+        Constraint::Fill(3),
+        Constraint::Fill(if view.pane == Pane::Clients { 6 } else { 2 }),
         Constraint::Length(1),
     ])
     .areas(frame.area());
@@ -28,6 +30,7 @@ pub(super) fn draw(frame: &mut Frame, view: &View) {
     frame.render_widget(Paragraph::new(lines), troubles);
     draw_topics(frame, view, topics);
     draw_groups(frame, view, groups);
+    draw_clients(frame, view, clients);
     frame.render_widget(Line::styled(HELP, Style::new().add_modifier(Modifier::DIM)), foot);
 }
 
@@ -125,6 +128,18 @@ fn draw_groups(frame: &mut Frame, view: &View, area: Rect) {
     frame.render_widget(table(rows, &widths, &heading, title, view.pane == Pane::Groups), area);
 }
 
+fn draw_clients(frame: &mut Frame, view: &View, area: Rect) {
+    let row = |client: &ClientView| {
+        let [texts @ .., rate, seen] = client.cells().map(|text| printable(&text));
+        Row::new(texts.map(Cell::from).into_iter().chain([right(rate), right(seen)]))
+    };
+    let rows = view.picture.clients.iter().skip(view.offsets[2]).map(row);
+    let [user, id, library, topic] = [2, 3, 3, 3].map(Constraint::Fill);
+    let widths = [user, id, Constraint::Length(15), library, topic, Constraint::Length(6), N, Constraint::Length(14)];
+    let title = title("clients", view.picture.clients.len(), view.offsets[2], area);
+    frame.render_widget(table(rows, &widths, &ClientView::HEADINGS, title, view.pane == Pane::Clients), area);
+}
+
 /// Says how many rows are shown, unless all are.
 fn title(name: &str, count: usize, skipped_count: usize, area: Rect) -> String {
     // Two borders and the heading.
@@ -143,7 +158,7 @@ fn table<'a>(
     is_chosen: bool,
 ) -> Table<'a> {
     let cells = heading.iter().enumerate().map(|(i, text)| {
-        let is_text = i == 0 || *text == "STATE";
+        let is_text = i == 0 || ["STATE", "CLIENT-ID", "ADDRESS", "LIBRARY", "TOPIC", "ROLE"].contains(text);
         if is_text { Cell::from(*text) } else { right((*text).to_owned()) }
     });
     let border =
@@ -166,7 +181,7 @@ fn bad() -> Style {
 }
 
 const N: Constraint = Constraint::Length(12);
-const HELP: &str = "q quit  Tab topics/groups  arrows scroll  s order by name or by rate and lag";
+const HELP: &str = "q quit  Tab topics/groups/clients  arrows scroll  s order by name or by rate and lag";
 const TROUBLES_MAX: usize = 5;
 /// Behind by this much a group is shown in another colour.
 const LATE_MS: i64 = 60_000;
@@ -199,6 +214,7 @@ mod tests {
                 lag_ms: Some(3_200),
                 records_per_s: None,
             }],
+            clients: Vec::new(),
             took_ms: 12,
         })
     }

@@ -1,5 +1,7 @@
 //! What the screen shows, as values.
 
+use thalweg_admin::clients::ClientView;
+
 /// The cluster at one moment.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Picture {
@@ -11,6 +13,8 @@ pub(super) struct Picture {
     pub warnings: Vec<String>,
     pub topics: Vec<TopicRow>,
     pub groups: Vec<GroupRow>,
+    /// The live readers and writers.
+    pub clients: Vec<ClientView>,
     /// How long the look took, in milliseconds.
     pub took_ms: u64,
 }
@@ -52,6 +56,7 @@ pub(super) enum Key {
 pub(super) enum Pane {
     Topics,
     Groups,
+    Clients,
 }
 
 /// A picture, and how the user looks at it.
@@ -64,13 +69,13 @@ pub(super) struct View {
     /// Busiest first, instead of by name.
     pub by_rate: bool,
     /// First row shown in each pane.
-    pub offsets: [usize; 2],
+    pub offsets: [usize; 3],
 }
 
 impl View {
     pub(super) fn new(picture: Picture) -> View {
         let mut view =
-            View { picture: Picture::default(), failure: None, pane: Pane::Topics, by_rate: true, offsets: [0, 0] };
+            View { picture: Picture::default(), failure: None, pane: Pane::Topics, by_rate: true, offsets: [0; 3] };
         view.take(picture);
         view
     }
@@ -87,9 +92,10 @@ impl View {
 
     pub(super) fn press(&mut self, key: Key) {
         let pane = self.pane as usize;
-        let last = [self.picture.topics.len(), self.picture.groups.len()][pane].saturating_sub(1);
+        let last =
+            [self.picture.topics.len(), self.picture.groups.len(), self.picture.clients.len()][pane].saturating_sub(1);
         match key {
-            Key::Switch => self.pane = if self.pane == Pane::Topics { Pane::Groups } else { Pane::Topics },
+            Key::Switch => self.pane = [Pane::Groups, Pane::Clients, Pane::Topics][pane],
             Key::Sort => {
                 self.by_rate = !self.by_rate;
                 self.order();
@@ -101,16 +107,19 @@ impl View {
     }
 
     fn order(&mut self) {
-        let Picture { topics, groups, .. } = &mut self.picture;
+        let Picture { topics, groups, clients, .. } = &mut self.picture;
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         groups.sort_by(|a, b| a.name.cmp(&b.name));
+        clients.sort_by(|a, b| a.identity.cmp(&b.identity));
         if self.by_rate {
             // Stable: those that are equally busy stay in the order of their names.
             topics.sort_by(|a, b| b.records_per_s.unwrap_or(0.0).total_cmp(&a.records_per_s.unwrap_or(0.0)));
             groups.sort_by_key(|group| std::cmp::Reverse(group.lag));
+            clients.sort_by_key(|client| std::cmp::Reverse(client.bytes_per_second));
         }
         self.offsets[0] = self.offsets[0].min(topics.len().saturating_sub(1));
         self.offsets[1] = self.offsets[1].min(groups.len().saturating_sub(1));
+        self.offsets[2] = self.offsets[2].min(clients.len().saturating_sub(1));
     }
 }
 
@@ -145,13 +154,13 @@ mod tests {
     fn scrolling_stays_within_the_rows_also_when_they_get_fewer() {
         let mut view = View::new(picture());
         view.press(Key::Up);
-        assert_eq!(view.offsets, [0, 0]);
+        assert_eq!(view.offsets, [0, 0, 0]);
         (0..9).for_each(|_| view.press(Key::Down));
         view.press(Key::Switch);
         (0..9).for_each(|_| view.press(Key::Down));
-        assert_eq!(view.offsets, [2, 1]);
+        assert_eq!(view.offsets, [2, 1, 0]);
         view.take(Picture::default());
-        assert_eq!(view.offsets, [0, 0]);
+        assert_eq!(view.offsets, [0, 0, 0]);
     }
 
     #[test]

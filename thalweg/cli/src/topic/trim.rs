@@ -51,6 +51,7 @@ impl Trim {
         let plan = Plan::plan(&client, &self.topics, self.to).await?;
         if self.dry_run || self.confirm.will_ask() {
             plan.check(&client.admin()).await?;
+            plan.live_clients(&client).await.iter().for_each(|clients| note(clients));
         }
         if !self.dry_run {
             if self.confirm.will_ask() {
