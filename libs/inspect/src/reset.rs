@@ -1,4 +1,6 @@
-//! The Inspect document about a group's last reset of offsets. `reset.proto` explains its fields.
+//! The Inspect documents about resets of a group's offsets. `reset.proto` explains the fields of the last reset.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +26,22 @@ pub struct ResetPartition {
     pub former_offset: i64,
     pub offset: i64,
     pub former_metadata: String,
+}
+
+/// Stands for an OffsetCommit in [`SEEK_GENERATION`], so that many groups can share a request.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+pub struct SeekOrder {
+    pub group: String,
+    /// By topic: the partition, its offset and the application's metadata.
+    pub offsets: BTreeMap<String, Vec<(i32, i64, String)>>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct RefusedOffset {
+    pub topic: String,
+    pub partition: i32,
+    pub error_code: i16,
 }
 
 /// The generation in an OffsetCommit of `thalweg group seek`, which is a reset in any group. Kafka and earlier releases take

@@ -54,8 +54,11 @@ fn subjects_at_once(question: Question) -> Option<usize> {
         | Question::LastReset
         | Question::Queues
         | Question::RetryFailed => Some(8),
+        // Concurrent commits share a Raft entry.
+        Question::Seek => Some(64),
+        Question::Tiers | Question::Topic => Some(1),
         // They read a disk, or their order matters.
-        Question::Replicas | Question::Compaction | Question::ChangeLimit => Some(1),
+        Question::LinkOrder | Question::Replicas | Question::Compaction | Question::ChangeLimit => Some(1),
         _ => None,
     }
 }

@@ -1,9 +1,10 @@
 //! Moves the offsets of many consumer groups without members to one position.
 //!
-//! The groups share their reads. Each needs a commit of its own, because OffsetCommit names one group.
+//! The groups share their reads and their commits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_calls::{GroupSeek, seek_groups};
 use thalweg_client::admin::GroupDescription;
 use thalweg_client::consumer::CommittedOffset;
 use thalweg_client::{Client, ClientError, Isolation, OffsetSpec};
@@ -60,22 +61,38 @@ impl Seeks<'_> {
         };
 
         let shared = Shared { selected, logs, unavailable: gaps.partitions };
-        let (mut results, mut moved) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
         for group in groups {
-            let result = match &stored[&group.group_id] {
-                Ok(committed) => self.run_for(client, &shared, group, committed, notes).await,
+            results.push(match &stored[&group.group_id] {
+                Ok(committed) => self.plan(client, &shared, group, committed, notes).await,
                 Err(error) => Err(error.clone().into()),
-            };
-            if !self.dry_run && result.iter().flat_map(Moves::values).any(|step| step.from != Some(step.to)) {
-                moved.push(group.group_id.clone());
+            });
+        }
+        if self.dry_run {
+            return Ok(results);
+        }
+
+        let (mut indexes, mut seeks) = (Vec::new(), Vec::new());
+        for (index, (group, result)) in groups.iter().zip(&results).enumerate() {
+            let (Ok(moves), Ok(committed)) = (result, &stored[&group.group_id]) else { continue };
+            let history = GroupHistory { had_members: !group.protocol_type.is_empty(), offsets: committed };
+            let offsets = moves.iter().map(|(tp, step)| (tp, step.to, history.metadata_after_seek(tp))).collect();
+            indexes.push(index);
+            seeks.push(GroupSeek { group, offsets });
+        }
+        let (committed, mut moved) = (seek_groups(&admin, &seeks).await, Vec::new());
+        for (index, result) in indexes.into_iter().zip(committed) {
+            if let Err(error) = result {
+                results[index] = Err(error.into());
+            } else if results[index].iter().flat_map(Moves::values).any(|step| step.from != Some(step.to)) {
+                moved.push(groups[index].group_id.clone());
             }
-            results.push(result);
         }
         notes.extend(undo::notes(&admin, &moved).await);
         Ok(results)
     }
 
-    async fn run_for(
+    async fn plan(
         &self,
         client: &Client,
         shared: &Shared,
@@ -96,13 +113,7 @@ impl Seeks<'_> {
             None => &self.logs(client, partitions).await?,
         };
         let origin = |tp: &TopicPartition, from: Option<Offset>| from.or(logs.end(tp).filter(|_| self.counts_from_end));
-        let moves = plan_moves(logs, partitions, committed, origin, notes)?;
-        if !self.dry_run {
-            let history = GroupHistory { had_members: !group.protocol_type.is_empty(), offsets: committed };
-            let offsets = Vec::from_iter(moves.iter().map(|(tp, step)| (tp, step.to, history.metadata_after_seek(tp))));
-            client.admin().seek_described_group(group, &offsets).await?;
-        }
-        Ok(moves)
+        plan_moves(logs, partitions, committed, origin, notes)
     }
 
     /// Waits for all partitions, and then leaves out those that do not answer, which `gaps` gets.
