@@ -190,6 +190,16 @@ impl Producer {
         self
     }
 
+    /// Looks up these topics in one request. Otherwise the first record of each topic waits for a request of its own.
+    ///
+    /// It creates no topic. If a look-up fails, the topic's first [`Producer::send`] repeats it and reports the error.
+    pub async fn look_up_topics(&self, mut names: Vec<String>) {
+        names.retain(|name| !self.shared.state().topics.contains(name));
+        let found = self.shared.client.fetch_topics(names, false).await.unwrap_or_default();
+        let found = found.iter().filter(|(_, topic)| topic.is_ok());
+        self.shared.add_topics(found.filter_map(|(name, _)| TopicName::new(name.as_str()).ok()));
+    }
+
     /// Hands a record over and returns its fate. Waits for the topic's metadata and for room in the buffer.
     ///
     /// Records of one caller that go to the same partition keep their order.
@@ -384,11 +394,15 @@ impl Shared {
             what: format!("topic name \"{}\": {error}", name.escape_debug()),
             remedy: "choose another name".to_owned(),
         })?;
+        self.add_topics([name]);
+        Ok(())
+    }
+
+    fn add_topics(&self, names: impl IntoIterator<Item = TopicName>) {
         let state = &mut *self.state();
-        state.topics.add(name);
+        names.into_iter().for_each(|name| state.topics.add(name));
         state.watch.set_topics(state.topics.names());
         self.apply_snapshot(state, self.client.metadata());
-        Ok(())
     }
 
     fn end_linger(&self) {

@@ -122,6 +122,11 @@ impl TransactionalProducer {
         self.session.is_v2()
     }
 
+    /// As [`Producer::look_up_topics`].
+    pub async fn look_up_topics(&self, names: Vec<String>) {
+        self.producer.look_up_topics(names).await;
+    }
+
     /// Opens a transaction. Its timeout starts with its first record or offset.
     ///
     /// # Errors

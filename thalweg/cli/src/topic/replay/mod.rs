@@ -261,6 +261,8 @@ impl Replay {
         let group = GroupMetadata::without_member(self.group());
         let letters = batches.iter().flat_map(|batch| &batch.letters);
         let records = Vec::from_iter(letters.filter_map(|letter| letter.record.as_ref().ok()));
+        let topics = BTreeSet::from_iter(records.iter().map(|record| record.topic.clone()));
+        producer.look_up_topics(Vec::from_iter(topics)).await;
         let committed = async {
             producer.begin()?;
             // First, so that a user who may not commit writes no record.
