@@ -195,6 +195,33 @@ fn verify_names_a_damaged_replica_and_one_that_differs() {
 }
 
 #[test]
+fn a_refused_rebuild_does_not_stop_those_of_other_partitions() {
+    let (cluster, cli) = start(2, 1, &[]);
+    cli.ok("topic create alone -p 1 -r 1");
+    cli.ok("topic create wide -p 3 -r 2");
+    cluster.until_in_sync("wide", 2);
+    let broker = cluster.until_led("alone") + 1;
+    cli.run_until("partition verify", |ran| ran.code == 0);
+    let ran = cli.run(&format!("partition rebuild alone wide --broker {broker} --yes"));
+    assert!(ran.code == 1 && ran.err.contains("no other replica of alone-0"), "{}", ran.err);
+    assert_eq!(ran.err.matches("is copying wide-").count(), 3, "{}", ran.err);
+}
+
+/// A new segment gets its marker at once (J2), so it may be empty because the journal alone had its first records.
+#[test]
+fn a_lost_journal_damages_a_replica_whose_segment_is_empty() {
+    let (mut cluster, cli) = start(1, 1, &[]);
+    cli.ok_with("topic produce t", b"acknowledged");
+    cluster.kill(0);
+    let logs = cluster.log_dir(0);
+    // As a power cut leaves it.
+    open(&logs).set_len(0).unwrap();
+    fs::remove_file(logs.join("thalweg.journal.0")).unwrap();
+    cluster.restart(0);
+    assert!(cli.elect_unclean("t").out.contains("from offset 0 on is lost"));
+}
+
+#[test]
 fn verify_names_a_producer_state_and_a_log_start_that_differ() {
     let (mut cluster, cli) = start(2, 1, &[]);
     produce(&cli, "abcd");

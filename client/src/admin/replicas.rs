@@ -45,12 +45,13 @@ impl Admin {
         .await
     }
 
-    /// As [`Admin::replica_extent`] for each replica, without a survey. The replicas of a broker share their requests.
-    pub async fn extents_of_replicas(&self, replicas: &[(NodeId, &TopicPartition)]) -> Vec<Result<ReplicaExtent>> {
-        let requests = replicas.iter().map(|(node, tp)| {
-            (*node, ReplicaRequest::Extent { topic: tp.topic.to_string(), partition: tp.partition.0, survey: false })
-        });
-        self.call_replicas(requests.collect()).await
+    /// As [`Admin::replica_extent`] for each replica. The replicas of a broker share their requests.
+    pub async fn extents_of_replicas(
+        &self,
+        replicas: &[(NodeId, &TopicPartition)],
+        survey: bool,
+    ) -> Vec<Result<ReplicaExtent>> {
+        self.call_each(replicas, |topic, partition| ReplicaRequest::Extent { topic, partition, survey }).await
     }
 
     /// Verifies the first batches of `offsets`. Equal replicas give equal results.
@@ -124,6 +125,11 @@ impl Admin {
         self.call_replica(node, ReplicaRequest::Elect { topic: tp.topic.to_string(), partition: tp.partition.0 }).await
     }
 
+    /// As [`Admin::elect_unclean`] for each replica. The replicas of a broker share their requests.
+    pub async fn elect_replicas_unclean(&self, replicas: &[(NodeId, &TopicPartition)]) -> Vec<Result<()>> {
+        self.call_each(replicas, |topic, partition| ReplicaRequest::Elect { topic, partition }).await
+    }
+
     /// Sets a replica's files aside and has it copy the leader's log.
     ///
     /// # Errors
@@ -131,6 +137,22 @@ impl Admin {
     pub async fn rebuild_replica(&self, node: NodeId, tp: &TopicPartition) -> Result<()> {
         self.call_replica(node, ReplicaRequest::Rebuild { topic: tp.topic.to_string(), partition: tp.partition.0 })
             .await
+    }
+
+    /// As [`Admin::rebuild_replica`] for each replica. The replicas of a broker share their requests.
+    pub async fn rebuild_replicas(&self, replicas: &[(NodeId, &TopicPartition)]) -> Vec<Result<()>> {
+        self.call_each(replicas, |topic, partition| ReplicaRequest::Rebuild { topic, partition }).await
+    }
+
+    /// `request` takes a topic and a partition.
+    async fn call_each<T: DeserializeOwned>(
+        &self,
+        replicas: &[(NodeId, &TopicPartition)],
+        request: impl Fn(String, i32) -> ReplicaRequest,
+    ) -> Vec<Result<T>> {
+        let requests = replicas.iter().map(|(node, tp)| (*node, request(tp.topic.to_string(), tp.partition.0)));
+        let requests = Vec::from_iter(requests);
+        self.call_replicas(requests).await
     }
 
     async fn call_replica<T: DeserializeOwned>(&self, node: NodeId, request: ReplicaRequest) -> Result<T> {

@@ -1,6 +1,9 @@
 //! `thalweg partition elect --unclean`: shows what each live replica holds, and elects one at the cost of what it lacks.
 
 mod from_bucket;
+mod survey;
+
+use std::collections::BTreeSet;
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -10,10 +13,10 @@ use thalweg_admin::selection::{Selection, existing};
 use thalweg_client::admin::{Admin, ConfigResource};
 use thalweg_common::format::list;
 use thalweg_inspect::replicas::ReplicaExtent;
-use thalweg_model::{ErrorCode, NodeId, TopicPartition};
+use thalweg_model::{NodeId, TopicPartition};
 
 use self::from_bucket::Revival;
-use super::{POLL_INTERVAL, offset_range};
+use super::offset_range;
 use crate::shared::confirm::Confirm;
 use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, note, print_line, print_value};
@@ -90,15 +93,9 @@ impl Elect {
             note("nothing was changed: --dry-run");
         } else if has_work {
             self.confirm.ask()?;
-            for Election { tp, chosen: (node, extent), .. } in &elections {
-                admin.elect_unclean(*node, tp).await.map_err(|error| Failure::from(error).at(&tp.to_string()))?;
-                let salvage =
-                    if extent.damage.is_some() { "; it serves once it has rewritten the damaged files" } else { "" };
-                note(&format!("{tp} is led by broker {node}{salvage}"));
-            }
-            for revival in &revivals {
-                revival.carry_out(&admin).await.map_err(|failure| failure.at(&revival.tp.to_string()))?;
-            }
+            let mut results = elect(&admin, &elections).await;
+            results.extend(from_bucket::carry_out(&admin, &revivals).await);
+            Failure::all(results)?;
         }
         if impossible.is_empty() {
             return Ok(());
@@ -118,14 +115,23 @@ impl Elect {
     async fn plan(&self, admin: &Admin) -> Result<Plan, Failure> {
         let selected = if self.selections.is_empty() { None } else { Some(existing(admin, &self.selections).await?) };
         let cluster = admin.cluster().await?;
+        let mut leaderless = Vec::from_iter(super::partitions(&cluster)?);
+        leaderless.retain(|(tp, partition)| {
+            partition.leader.is_none() && selected.as_ref().is_none_or(|selected| selected.contains(tp))
+        });
+        let mut live = Vec::new();
+        for (tp, partition) in &leaderless {
+            live.extend(partition.replicas.iter().filter(|id| cluster.brokers.contains_key(id)).map(|id| (*id, tp)));
+        }
+        let mut extents = survey::extents(admin, &live).await?;
+        let topics = BTreeSet::from_iter(live.iter().map(|(_, tp)| tp.topic.to_string()));
+        let tiered = tiered_topics(admin, topics).await;
+
         let mut plan = Plan::default();
-        for (tp, partition) in super::partitions(&cluster)? {
-            if partition.leader.is_some() || selected.as_ref().is_some_and(|selected| !selected.contains(&tp)) {
-                continue;
-            }
+        for (tp, partition) in leaderless {
             let (mut candidates, mut down) = (Vec::new(), Vec::new());
             for node in &partition.replicas {
-                match if cluster.brokers.contains_key(node) { survey(admin, *node, &tp).await? } else { None } {
+                match extents.remove(&(*node, tp.clone())) {
                     Some(extent) => candidates.push((*node, extent)),
                     None => down.push(*node),
                 }
@@ -136,7 +142,7 @@ impl Elect {
             };
             match chosen.cloned() {
                 Some(chosen) => {
-                    let is_tiered = is_tiered(admin, &tp).await;
+                    let is_tiered = tiered.contains(tp.topic.as_str());
                     plan.elections.push(Election { tp, candidates, down, chosen, is_tiered });
                 }
                 None => {
@@ -149,36 +155,30 @@ impl Elect {
     }
 }
 
-/// It only changes the wording, so an error must not stop an election.
-async fn is_tiered(admin: &Admin, tp: &TopicPartition) -> bool {
-    let configs = admin.describe_configs(&ConfigResource::Topic(tp.topic.to_string())).await.unwrap_or_default();
-    let switch = configs.iter().find(|entry| entry.name == "remote.storage.enable");
-    switch.is_some_and(|entry| entry.value.as_deref() == Some("true") && why_untiered(entry).is_none())
+/// They only change the wording, so an error must not stop an election.
+async fn tiered_topics(admin: &Admin, topics: BTreeSet<String>) -> BTreeSet<String> {
+    let resources = Vec::from_iter(topics.iter().cloned().map(ConfigResource::Topic));
+    let configs = admin.describe_resources(&resources, false).await.unwrap_or_default();
+    let tiered = topics.into_iter().zip(configs).filter(|(_, configs)| {
+        configs.iter().flatten().any(|(entry, _)| {
+            entry.name == "remote.storage.enable"
+                && entry.value.as_deref() == Some("true")
+                && why_untiered(entry).is_none()
+        })
+    });
+    tiered.map(|(name, _)| name).collect()
 }
 
-/// `None`: the broker cannot read the replica at all.
-async fn survey(admin: &Admin, node: NodeId, tp: &TopicPartition) -> Result<Option<ReplicaExtent>, Failure> {
-    let mut is_announced = false;
-    loop {
-        match admin.replica_extent(node, tp, true).await {
-            Ok(extent) if extent.is_pending => {}
-            Ok(extent) => return Ok(Some(extent)),
-            Err(
-                error @ thalweg_client::ClientError::Broker {
-                    code: ErrorCode::ReplicaNotAvailable | ErrorCode::KafkaStorageError,
-                    ..
-                },
-            ) => {
-                note(&error.to_string());
-                return Ok(None);
-            }
-            Err(error) => return Err(error.into()),
-        }
-        if !std::mem::replace(&mut is_announced, true) {
-            note(&format!("reading the damaged replica of {tp} on broker {node}"));
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+async fn elect(admin: &Admin, elections: &[Election]) -> Vec<Result<(), Failure>> {
+    let replicas = Vec::from_iter(elections.iter().map(|election| (election.chosen.0, &election.tp)));
+    let results = admin.elect_replicas_unclean(&replicas).await;
+    let results = elections.iter().zip(results).map(|(Election { tp, chosen: (node, extent), .. }, result)| {
+        result.map_err(|error| Failure::from(error).at(&tp.to_string()))?;
+        let salvage = if extent.damage.is_some() { "; it serves once it has rewritten the damaged files" } else { "" };
+        note(&format!("{tp} is led by broker {node}{salvage}"));
+        Ok(())
+    });
+    results.collect()
 }
 
 /// The intact replica with the newest records, unless a damaged one still has more records.

@@ -27,8 +27,9 @@ impl Rebuild {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let (admin, node) = (self.connection.open().await?.admin(), NodeId(self.broker));
         let selected = existing(&admin, &self.selections).await?;
-        for tp in &selected {
-            let extent = admin.replica_extent(node, tp, false).await?;
+        let replicas = Vec::from_iter(selected.iter().map(|tp| (node, tp)));
+        let extents = Failure::all(admin.extents_of_replicas(&replicas, false).await)?;
+        for (tp, extent) in selected.iter().zip(extents) {
             let offsets = super::offset_range(extent.log_start_offset, extent.log_end_offset);
             print_line(&format!(
                 "{tp} on broker {node} (offsets {offsets}) is replaced by a copy of the leader's log."
@@ -36,10 +37,10 @@ impl Rebuild {
         }
         print_line("Records that only this broker has leave the topic. Its files are kept as stray data.")?;
         self.confirm.ask()?;
-        for tp in &selected {
-            admin.rebuild_replica(node, tp).await?;
+        let results = admin.rebuild_replicas(&replicas).await;
+        for (tp, _) in selected.iter().zip(&results).filter(|(_, result)| result.is_ok()) {
             note(&format!("broker {node} is copying {tp}"));
         }
-        Ok(())
+        Failure::all(results).map(drop)
     }
 }

@@ -1,12 +1,14 @@
 //! Brings back a tiered partition whose replicas are all down: moves it to live brokers, and elects one of the empty replicas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use thalweg_admin::failure::Failure;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::{PlacedBroker, PlacementReport};
 use thalweg_common::format::list;
+use thalweg_inspect::Question;
+use thalweg_inspect::tiering::PartitionTier;
 use thalweg_model::{NodeId, TopicPartition};
 
 use crate::partition::offset_range;
@@ -31,16 +33,19 @@ pub(super) async fn plan(
     let cluster = admin.cluster().await?;
     let Some(asked) = cluster.brokers.keys().next().filter(|_| !partitions.is_empty()) else { return Ok(Vec::new()) };
     let report = admin.placement().await?;
-    let (mut counts, mut tiers, mut revivals) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    let topics = BTreeMap::from_iter(report.topics.iter().map(|topic| (topic.name.as_str(), topic)));
+    let names = BTreeSet::from_iter(partitions.iter().map(|tp| tp.topic.as_str()));
+    let names = Vec::from_iter(names.into_iter().filter(|name| topics.contains_key(name)).map(str::to_owned));
+    let what = format!("broker {asked}");
+    let tiers = Failure::all(admin.inspect_each::<Vec<PartitionTier>>(*asked, Question::Tiers, &names, &what).await)?;
+    let tiers = BTreeMap::from_iter(names.into_iter().zip(tiers));
+    let (mut counts, mut revivals) = (BTreeMap::new(), Vec::new());
     for id in report.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.replicas) {
         *counts.entry(*id).or_default() += 1;
     }
     for tp in partitions {
-        let Some(topic) = report.topics.iter().find(|topic| topic.name == tp.topic.as_str()) else { continue };
+        let Some(topic) = topics.get(tp.topic.as_str()) else { continue };
         let Some(placed) = topic.partitions.get(tp.partition.0.unsigned_abs() as usize) else { continue };
-        if !tiers.contains_key(&topic.name) {
-            tiers.insert(topic.name.clone(), admin.partition_tiers(*asked, &topic.name).await?);
-        }
         let Some(tier) = tiers[&topic.name].iter().find(|tier| tier.partition == tp.partition.0) else { continue };
         let Some(uploaded_end_offset) = tier.uploaded_end_offset else { continue };
         let down = Vec::from_iter(placed.replicas.iter().copied().filter(|id| !placed.adding.contains(id)));
@@ -80,17 +85,36 @@ fn choose(
     chosen.iter().map(|one| one.id).collect()
 }
 
-impl Revival {
-    /// If an old replica returns in between, it leads, the election is refused, and the move copies its records.
-    pub(super) async fn carry_out(&self, admin: &Admin) -> Result<(), Failure> {
-        let (tp, leader) = (&self.tp, NodeId(self.live[0]));
-        let moves = BTreeMap::from([(tp.clone(), Some(self.replicas().map(NodeId).collect()))]);
-        admin.reassign(&moves).await?.into_values().collect::<Result<(), _>>()?;
-        admin.elect_unclean(leader, tp).await?;
-        note(&format!("{tp} is led by broker {leader}; it serves once it has read the bucket"));
-        Ok(())
+/// A result for each revival. If an old replica returns in between, it leads, the election is refused, and the move copies its
+/// records.
+pub(super) async fn carry_out(admin: &Admin, revivals: &[Revival]) -> Vec<Result<(), Failure>> {
+    if revivals.is_empty() {
+        return Vec::new();
     }
+    let moves =
+        BTreeMap::from_iter(revivals.iter().map(|one| (one.tp.clone(), Some(one.replicas().map(NodeId).collect()))));
+    let mut moved = match admin.reassign(&moves).await {
+        Ok(moved) => moved,
+        Err(error) => return vec![Err(error.into())],
+    };
+    let (mut results, mut leaders) = (Vec::new(), Vec::new());
+    for Revival { tp, live, .. } in revivals {
+        match moved.remove(tp) {
+            Some(Err(error)) => results.push(Err(Failure::from(error).at(&tp.to_string()))),
+            Some(Ok(())) | None => leaders.push((NodeId(live[0]), tp)),
+        }
+    }
+    let elected = admin.elect_replicas_unclean(&leaders).await;
+    for ((leader, tp), result) in leaders.into_iter().zip(elected) {
+        if result.is_ok() {
+            note(&format!("{tp} is led by broker {leader}; it serves once it has read the bucket"));
+        }
+        results.push(result.map_err(|error| Failure::from(error).at(&tp.to_string())));
+    }
+    results
+}
 
+impl Revival {
     /// Old brokers stay where there are too few live ones, which keeps the replication factor.
     fn replicas(&self) -> impl Iterator<Item = i32> {
         self.live.iter().chain(&self.down).copied().take(self.down.len())

@@ -103,7 +103,7 @@ impl Layout {
     async fn include_replicas(&self, admin: &Admin, results: &mut [(TopicPartition, Comparison)]) {
         let all = results.iter().flat_map(|(tp, _)| self.replicas(tp).into_iter().map(move |(node, _)| (node, tp)));
         let asked = Vec::from_iter(all.filter(|(node, _)| self.is_up(*node)));
-        let mut extents = admin.extents_of_replicas(&asked).await.into_iter();
+        let mut extents = admin.extents_of_replicas(&asked, false).await.into_iter();
         for (tp, comparison) in results {
             for (node, is_in_sync) in self.replicas(tp) {
                 match self.is_up(node).then(|| extents.next()).flatten() {

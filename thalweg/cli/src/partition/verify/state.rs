@@ -82,7 +82,7 @@ pub(super) async fn compare_log_starts(admin: &Admin, results: &mut [(TopicParti
         for (tp, result) in &pending {
             asked.extend(result.behind().map(|node| (node, tp)));
         }
-        let mut extents = admin.extents_of_replicas(&asked).await.into_iter();
+        let mut extents = admin.extents_of_replicas(&asked, false).await.into_iter();
         for (_, result) in &mut pending {
             let own = Vec::from_iter(extents.by_ref().take(result.behind().count()));
             result.update_log_starts(own);
