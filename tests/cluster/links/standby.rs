@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use serde_json::json;
 use thalweg_client::{Acknowledge, Client, ClientConfig, ShareConfig, ShareConsumer};
-use thalweg_tests::calls::metadata;
+use thalweg_tests::calls::{group_id, metadata, text, topic_name};
 use thalweg_tests::link::{Pair, committed_offset};
 use thalweg_tests::transaction::Producer;
 use thalweg_tests::{Cli, Node, until, until_value};
@@ -250,6 +251,42 @@ fn a_failback_deletes_only_the_groups_that_the_standby_had_copied_and_deleted() 
     old.ok("link promote back");
     until_shown(old, "group list", &["excluded", "forked", "narrowed", "uncopied", "wider"], &["queue", "retired"]);
     assert_eq!(["t", "outside"].map(|topic| committed_offset(&mut pair.source.conn(), "wider", topic).0), [-1, 0]);
+}
+
+/// Method: the topic of `waiting` does not exist, and that of `emptied` is deleted with it. `later` subscribes after the promotion.
+#[test]
+fn a_failback_deletes_the_groups_that_have_only_a_subscription() {
+    let pair = Pair::start();
+    let (old, new) = (&pair.old, &pair.new);
+    let subscribe = |group: &str, topic: &str| {
+        let join = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(group_id(group))
+            .with_member_id(text("m"))
+            .with_rebalance_timeout_ms(60_000)
+            .with_subscribed_topic_names(Some(vec![topic_name(topic)]))
+            .with_topic_partitions(Some(Vec::new()));
+        for request in [join.clone(), join.with_member_epoch(-1)] {
+            assert_eq!(pair.source.conn().call(1, &request).error_code, 0);
+        }
+    };
+    old.ok("topic create t gone");
+    for (group, topic) in [("waiting", "future"), ("staying", "future"), ("emptied", "gone")] {
+        subscribe(group, topic);
+    }
+    pair.link("--topics .* --standby");
+    until_shown(new, "group list", &["waiting", "staying", "emptied"], &[]);
+    new.ok("link promote old");
+    new.ok("group delete waiting emptied --yes");
+    new.ok("topic delete gone --yes");
+    subscribe("later", "future");
+
+    let back = reverse_line(old, "back", &pair.target);
+    let plan = old.json(&format!("{back} --dry-run"));
+    assert_eq!(plan["deleted_groups"], json!(["emptied", "waiting"]));
+    assert_eq!(plan["local_only_groups"], json!(["later"]));
+    old.ok(&back);
+    old.ok("link promote back");
+    until_shown(old, "group list", &["staying", "later"], &["emptied", "waiting"]);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use thalweg_admin::Notes;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::link::status::LinkStatus;
 use thalweg_calls::link::catalog::topic_configs;
-use thalweg_calls::link::groups::group_offsets;
+use thalweg_calls::link::groups::{GroupPositions, Subscription, group_offsets};
 use thalweg_client::{Client, Metadata, TopicInfo};
 use thalweg_inspect::link::{ConfigValue, LinkPlan, LinkSettings, LinkSummary, LinkedState, LinkedTopic};
 use thalweg_model::collect::CollectTree;
@@ -25,7 +25,7 @@ pub(super) struct Survey {
     /// Those of `local_only` that the source has promoted and then deleted, and that are no subject for a deletion here.
     pub deleted: Vec<String>,
     pub source_only: Vec<String>,
-    /// They have offsets in reversed topics here, and none at the source, which has recorded their deletion.
+    /// They have offsets in reversed topics here, or only a subscription, and the source has recorded their deletion.
     pub deleted_groups: Vec<String>,
     /// Likewise, without that record.
     pub local_only_groups: Vec<String>,
@@ -148,7 +148,8 @@ impl Survey {
 
         let is_selected = matcher_in(&link.settings.groups, Alphabet::Unicode)?;
         let deleted_groups = source_link.map(copied_and_deleted_groups).transpose()?.unwrap_or_default();
-        let absent = survey.groups_absent_at_source(local, source).await?;
+        let absent =
+            survey.groups_absent_at_source(local, source, |name| is_included(name) && !is_excluded(name)).await?;
         (survey.deleted_groups, survey.local_only_groups) =
             absent.into_iter().partition(|id| deleted_groups.contains(id) && is_selected(id));
         survey.read_configs(local, source).await?;
@@ -175,21 +176,33 @@ impl Survey {
         ))
     }
 
-    /// The groups that have offsets in reversed topics here, and none at the source.
-    async fn groups_absent_at_source(&self, local: &Client, source: &Client) -> Result<Vec<String>, Failure> {
+    /// The groups that have offsets in reversed topics here, and none at the source. Also those that the source does not list, and
+    /// that will have only a subscription here, which a link copies.
+    async fn groups_absent_at_source(
+        &self,
+        local: &Client,
+        source: &Client,
+        is_selected: impl Fn(&str) -> bool,
+    ) -> Result<Vec<String>, Failure> {
         if self.pending.is_empty() {
             return Ok(Vec::new());
         }
-        let (here, there) = (offsets(local).await?, offsets(source).await?);
-        let mut groups = BTreeSet::new();
-        let reversed = self.pending.iter().filter(|subject| subject.source.is_some());
-        for partitions in reversed.filter_map(|subject| here.get(&subject.local.name)) {
-            groups.extend(partitions.values().flat_map(BTreeMap::keys).cloned());
-        }
-        for group in there.values().flat_map(BTreeMap::values).flat_map(BTreeMap::keys) {
-            groups.remove(group);
-        }
-        Ok(groups.into_iter().collect())
+        let (here, there) = (positions(local).await?, positions(source).await?);
+        let names = |is_reversed: bool| {
+            let subjects = self.pending.iter().filter(|subject| subject.source.is_some() == is_reversed);
+            subjects.map(|subject| subject.local.name.as_str()).collect_tree::<BTreeSet<_>>()
+        };
+        let (reversed, deleted) = (names(true), names(false));
+        let is_copied = |one: &Subscription| !one.patterns.is_empty() || one.names.iter().any(|name| is_selected(name));
+        let absent = here.into_iter().filter(|(id, GroupPositions { offsets, subscription })| {
+            if offsets.iter().any(|one| reversed.contains(one.topic.as_str())) {
+                return there.get(id).is_none_or(|theirs| theirs.offsets.is_empty());
+            }
+            offsets.iter().all(|one| deleted.contains(one.topic.as_str()))
+                && subscription.as_ref().is_some_and(is_copied)
+                && !there.contains_key(id)
+        });
+        Ok(absent.map(|(id, _)| id).collect())
     }
 
     /// Equal records do not show which cluster took over, and equal names do not show that either did.
@@ -239,13 +252,19 @@ pub(super) async fn links(client: &Client, cluster: &Metadata) -> Result<Vec<Lin
 /// Of all groups that the login may describe.
 pub(super) async fn offsets(client: &Client) -> Result<GroupOffsets, Failure> {
     let mut all = GroupOffsets::new();
-    for (group, offsets) in group_offsets(client, &client.admin().groups().await?).await {
-        let offsets = match offsets {
-            Err(error) if error.code().is_some() && !error.is_retriable() => continue,
-            other => other?.offsets,
-        };
-        for one in offsets {
+    for (group, positions) in positions(client).await? {
+        for one in positions.offsets {
             all.entry(one.topic).or_default().entry(one.partition).or_default().insert(group.clone(), one.offset);
+        }
+    }
+    Ok(all)
+}
+
+async fn positions(client: &Client) -> Result<BTreeMap<String, GroupPositions>, Failure> {
+    let mut all = BTreeMap::new();
+    for (group, positions) in group_offsets(client, &client.admin().groups().await?).await {
+        if !positions.as_ref().is_err_and(|error| error.code().is_some() && !error.is_retriable()) {
+            all.insert(group, positions?);
         }
     }
     Ok(all)
