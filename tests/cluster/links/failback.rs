@@ -1,7 +1,7 @@
 //! `link reverse`: the pair's source is the old primary, and copies back through a link named `back`.
 
 use serde_json::{Value, json};
-use thalweg_tests::calls::{append, produce};
+use thalweg_tests::calls::{append, produce, produce_request};
 use thalweg_tests::link::{Pair, Site, commit, committed_offset};
 use thalweg_tests::restore::await_restorable;
 use thalweg_tests::transaction::Producer;
@@ -37,6 +37,34 @@ fn fail_over<S: Site>(pair: &Pair<S>, topics: &[&str]) {
     pair.link("--topics .*");
     topics.iter().for_each(|topic| _ = pair.until_copied(topic));
     pair.new.ok("link promote old --force --yes");
+}
+
+/// Method: more partitions than are compared at once, each with batches that exceed its share of a response.
+#[test]
+fn partitions_that_share_their_fetches_each_keep_and_set_aside_their_own_records() {
+    let pair = Pair::start();
+    let (old, new) = (&pair.old, &pair.new);
+    old.ok("topic create t -p 110");
+    let write_each = |at: &Node, value: &dyn Fn(i32) -> String| {
+        let mut conn = at.conn();
+        for index in 0..110 {
+            let request = produce_request(-1, "t", &[(index, Some(Batch::values(&[&value(index)]).encode()))]);
+            until("the write", || conn.call(9, &request).responses[0].partition_responses[0].error_code == 0);
+        }
+    };
+    write_each(&pair.source, &|index| "c".repeat(if index % 10 == 0 { 400_000 } else { 1 }));
+    pair.link("--topics .*");
+    new.ok("link promote old");
+    write_each(&pair.source, &|index| format!("lost-{index}"));
+    write_each(&pair.target, &|index| format!("new-{index}"));
+
+    let report = old.json(&reverse_line(old, "back", &pair.target));
+    let partitions = report["topics"][0]["partitions"].as_array().unwrap();
+    assert_eq!((partitions.len(), report["set_aside_count"].as_u64()), (110, Some(110)));
+    for (index, partition) in partitions.iter().enumerate() {
+        let saved = std::fs::read_to_string(partition["file"].as_str().unwrap()).unwrap();
+        assert!(partition["kept_end_offset"] == 1 && saved.contains(&format!("\"lost-{index}\"")), "{partition}");
+    }
 }
 
 #[test]

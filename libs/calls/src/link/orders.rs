@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::json;
 use thalweg_client::raw::document;
 use thalweg_client::{Admin, Result};
@@ -38,6 +38,22 @@ pub async fn order_link<T: DeserializeOwned>(admin: &Admin, node: Option<NodeId>
         _ => admin.change_at(node, &request, extra, |response| Some(response.error_code)).await?,
     };
     document(node.unwrap_or(NodeId::NONE), response, "the link")
+}
+
+/// A result for each order, which one broker carries out in turn. None is repeated. Once a request gets no response, the remaining
+/// orders have its error.
+pub async fn order_each_link(admin: &Admin, orders: &[LinkOrder]) -> Vec<Result<()>> {
+    let subjects = Vec::from_iter(orders.iter().map(|order| json!(order).to_string()));
+    let mut results = Vec::new();
+    while results.len() < subjects.len() {
+        match admin.inspect_first(None, Question::LinkOrder, &subjects[results.len()..]).await {
+            Ok(responses) => results.extend(
+                responses.into_iter().map(|one| document::<IgnoredAny>(NodeId::NONE, one, "the link").map(drop)),
+            ),
+            Err(error) => results.resize(subjects.len(), Err(error)),
+        }
+    }
+    results
 }
 
 /// How long a broker may wait for the source.

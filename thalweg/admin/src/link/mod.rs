@@ -20,6 +20,12 @@ pub async fn order<T: DeserializeOwned>(client: &Client, order: &LinkOrder) -> R
     thalweg_calls::order_link(&client.admin(), None, order).await.map_err(refusal)
 }
 
+/// As [`order`] for each, in few requests, and without their answers. The caller repeats one that got `NOT_CONTROLLER`.
+pub async fn order_each(client: &Client, orders: &[LinkOrder]) -> Vec<Result<(), Failure>> {
+    let results = thalweg_calls::order_each_link(&client.admin(), orders).await;
+    results.into_iter().map(|result| result.map_err(refusal)).collect()
+}
+
 /// Gives every live broker the login that the link was just created or updated with.
 pub async fn distribute_login(client: &Client, link: &LinkSummary, login: Option<LinkLogin>) -> Result<(), Failure> {
     let Some(login) = login.filter(|_| link.has_login) else { return Ok(()) };

@@ -1,6 +1,8 @@
 //! `thalweg link reverse`: makes an old primary the standby of the cluster that took over. See docs/reference/links.md.
 
+mod comparison;
 mod configs;
+mod fetches;
 mod files;
 mod history;
 mod logs;
@@ -115,13 +117,13 @@ impl Reverse {
             }
             note(&doubt);
         }
-        let mut failback = Failback {
+        let failback = Failback {
             link: name.clone(),
             local: Site::new(local.clone(), "here"),
             source: Site::new(source, "at the source"),
         };
         if self.dry_run || !self.confirm.is_given() {
-            preview(&mut failback, &survey, &mut report).await?;
+            preview(&failback, &survey, &mut report).await?;
             report.print(self.output.format)?;
             report.check_refusals()?;
         }
@@ -141,7 +143,7 @@ impl Reverse {
         distribute_login(&local, &link, login).await?;
         self.settings.check_standby(&link)?;
         let dir = dir.join(format!("{name}-{}", link.id));
-        let reversed = reverse(&mut failback, &survey, &dir, &mut report).await;
+        let reversed = reverse(&failback, &survey, &dir, &mut report).await;
         reversed.map_err(|failure| failure.at("the failback is not finished, so run this command again"))?;
         failback.wait_for_supervisor(&survey).await;
         wait_for_topics(&local, name, &plan).await;
@@ -163,30 +165,26 @@ async fn plan(local: &Client, dry_run: &LinkOrder, link: &LinkSummary) -> Result
     Ok(planned.plan)
 }
 
-async fn preview(failback: &mut Failback, survey: &Survey, report: &mut Report) -> Result<(), Failure> {
+async fn preview(failback: &Failback, survey: &Survey, report: &mut Report) -> Result<(), Failure> {
     let groups = survey::offsets(&failback.local.client).await?;
     report.dry_run = true;
-    for subject in &survey.pending {
-        report.topics.push(failback.compare(subject, &groups, None).await);
-    }
+    report.topics = failback.compare(&survey.pending, &groups, &[]).await;
     Ok(())
 }
 
-async fn reverse(failback: &mut Failback, survey: &Survey, dir: &Path, report: &mut Report) -> Result<(), Failure> {
+async fn reverse(failback: &Failback, survey: &Survey, dir: &Path, report: &mut Report) -> Result<(), Failure> {
     (report.dry_run, report.topics) = (false, Vec::new());
     failback.hold(survey).await?;
     let groups = survey::offsets(&failback.local.client).await?;
-    for subject in &survey.pending {
-        let folder = Folder::of_topic(dir, &subject.local.name, subject.reversal_count);
-        report.topics.push(failback.compare(subject, &groups, Some(&folder)).await);
+    // The deleted topics come last, and may fill the disk.
+    let (reversed, deleted) = survey.pending.split_at(survey.pending.partition_point(|one| one.source.is_some()));
+    for subjects in [reversed, deleted] {
+        let folders =
+            Vec::from_iter(subjects.iter().map(|one| Folder::of_topic(dir, &one.local.name, one.reversal_count)));
+        report.topics.extend(failback.compare(subjects, &groups, &folders).await);
     }
     // Each rewind restarts the link's tasks, so they come together.
-    for (subject, topic) in survey.pending.iter().zip(&mut report.topics) {
-        if topic.refusal.is_none() {
-            let changed = failback.rewind(subject, topic).await;
-            topic.refusal = changed.err().map(|failure| failure.message().to_owned());
-        }
-    }
+    failback.rewind(&survey.pending, &mut report.topics).await;
     let done = survey.done.iter().map(|topic| Folder::of_topic(dir, &topic.name, topic.reversal_count));
     report.topics.extend(done.filter_map(|folder| folder.report()));
     Ok(())

@@ -21,7 +21,7 @@ pub(super) struct Report {
     pub local_only_topics: Vec<String>,
     /// Those of them that the source has deleted since its promotion.
     pub deleted_topics: Vec<String>,
-    /// They have offsets in the reversed topics, and none at the source.
+    /// They have offsets in the reversed topics or only a subscription, and no offsets at the source.
     pub local_only_groups: Vec<String>,
     /// Likewise, but the source has deleted them, so the link deletes those offsets.
     pub deleted_groups: Vec<String>,
@@ -69,6 +69,13 @@ pub(super) struct PartitionReport {
 pub(super) struct GroupReport {
     pub group: String,
     pub offset: i64,
+}
+
+impl TopicReport {
+    /// The first cause stays.
+    pub(super) fn refuse(&mut self, failure: &Failure) {
+        self.refusal.get_or_insert_with(|| failure.message().to_owned());
+    }
 }
 
 impl Report {

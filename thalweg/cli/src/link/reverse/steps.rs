@@ -1,23 +1,19 @@
-//! The steps of a failback: hold the topics, set records aside, and rewind or delete. Each may be repeated.
+//! The steps of a failback: hold the topics, and after their comparison rewind or delete them. Each may be repeated.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use serde::de::IgnoredAny;
 use thalweg_admin::Notes;
 use thalweg_admin::failure::Failure;
-use thalweg_admin::link::order;
 use thalweg_admin::link::status::LinkStatus;
+use thalweg_admin::link::{order, order_each};
 use thalweg_inspect::link::{Held, HeldTopic, LinkOrder, PartitionRewind};
+use thalweg_model::ErrorCode;
 use thalweg_model::collect::CollectTree;
-use thalweg_model::{ErrorCode, Offset};
-use thalweg_wire::records::Record;
 
-use super::files::{Folder, RecordFile};
-use super::history::{Fork, Log, Verdict, set_aside_all};
-use super::logs::Site;
-use super::report::{GroupReport, PartitionReport, TopicReport};
-use super::survey::{GroupOffsets, Subject, Survey, offsets};
+use super::logs::{Extent, Site};
+use super::report::TopicReport;
+use super::survey::{Subject, Survey, offsets};
 use crate::shared::output::note;
 
 pub(super) struct Failback {
@@ -93,109 +89,63 @@ impl Failback {
         }
     }
 
-    /// Writes the records that the source lacks, if there is a `folder`. A failure becomes the topic's refusal.
-    pub(super) async fn compare(
-        &mut self,
-        subject: &Subject,
-        groups: &GroupOffsets,
-        folder: Option<&Folder>,
-    ) -> TopicReport {
-        let (name, settings) = (subject.local.name.clone(), subject.configs.differences.clone());
-        let mut report = TopicReport { name, settings, is_deleted: subject.source.is_none(), ..TopicReport::default() };
-        let compared = self.compare_partitions(subject, groups, folder, &mut report).await;
-        let stored = compared.and_then(|()| folder.map_or(Ok(()), |folder| folder.store_report(&report)));
-        report.refusal = stored.err().map(|failure| failure.message().to_owned());
-        report
-    }
-
-    async fn compare_partitions(
-        &mut self,
-        subject: &Subject,
-        groups: &GroupOffsets,
-        folder: Option<&Folder>,
-        report: &mut TopicReport,
-    ) -> Result<(), Failure> {
-        let mut ours = self.local.extent(&subject.local).await?;
-        let mut theirs = match &subject.source {
-            Some(topic) => Some(self.source.extent(topic).await?),
-            None => None,
-        };
-
-        for partition in 0..ours.topic.partition_count() {
-            let mut local = self.local.log(&mut ours, partition)?;
-            let promoted_at =
-                subject.promoted.as_ref().and_then(|topic| topic.cleared_ends.get(&partition)).copied().map(Offset);
-            let [mut lost, mut unverified] = [(); 2].map(|()| RecordFile::new(folder, &subject.local.name, partition));
-            let mut take = |verdict: Verdict, record: &Record| match verdict {
-                Verdict::Lost => lost.push(record),
-                Verdict::Unverified => unverified.push(record),
-            };
-            let (common_end, kept_end) = if let Some(theirs) = &mut theirs {
-                let mut source = self.source.log(theirs, partition)?;
-                let fork = Fork::find(&mut local, &mut source, subject.is_compacted, promoted_at).await?;
-                fork.set_aside(&mut local, &mut source, &mut take).await?;
-                (fork.common_end, fork.kept_end)
-            } else {
-                // A partition without an end was added here after the promotion, so none of its records was copied.
-                let has_ends = subject.promoted.as_ref().is_some_and(|topic| !topic.cleared_ends.is_empty());
-                let promoted_at = promoted_at.or(has_ends.then_some(Offset::ZERO));
-                set_aside_all(&mut local, promoted_at, &mut take).await?;
-                (promoted_at.unwrap_or(Offset::ZERO).min(local.offsets().end), Offset::ZERO)
-            };
-
-            let (set_aside_count, file) = lost.finish("lost")?;
-            let (unverified_count, unverified_file) = unverified.finish("unverified")?;
-            let groups = groups.get(&subject.local.name).and_then(|topic| topic.get(&partition)).into_iter().flatten();
-            let groups =
-                groups.filter_map(|(group, offset)| Some(GroupReport { group: group.clone(), offset: (*offset)? }));
-            report.partitions.push(PartitionReport {
-                partition,
-                end_offset: local.offsets().end.0,
-                common_end_offset: common_end.0,
-                kept_end_offset: kept_end.0,
-                set_aside_count,
-                file,
-                unverified_count,
-                unverified_file,
-                groups: groups.collect(),
-            });
-        }
-        Ok(())
-    }
-
-    /// Truncates the topic, or deletes it if the source has.
+    /// Truncates each topic that has no refusal, or deletes it if the source has. A failure becomes the topic's refusal.
     ///
-    /// Removes no record that `report` has not covered: the ends are read again, in epochs that the coordinator checks.
-    pub(super) async fn rewind(&self, subject: &Subject, report: &TopicReport) -> Result<(), Failure> {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let now = self.local.extent(&subject.local).await?;
-            if !now.offsets.iter().map(|offsets| offsets.end.0).eq(report.partitions.iter().map(|one| one.end_offset)) {
-                return Err(Failure::failed("its log has changed since the comparison; run this command again"));
+    /// Removes no record that its report has not covered: the ends are read again, in epochs that the coordinator checks.
+    pub(super) async fn rewind(&self, subjects: &[Subject], reports: &mut [TopicReport]) {
+        let mut left = Vec::from_iter(subjects.iter().zip(reports).filter(|(_, report)| report.refusal.is_none()));
+        // A truncation restarts the link's supervisor, which then finds the groups that the deletions have left without offsets.
+        left.sort_by_key(|(_, report)| !report.is_deleted);
+        let mut deadline = None;
+        while !left.is_empty() {
+            let topics = Vec::from_iter(left.iter().map(|(subject, _)| &subject.local));
+            let extents = self.local.extents(&topics).await;
+            let (mut ordered, mut orders) = (Vec::new(), Vec::new());
+            for ((subject, report), now) in std::mem::take(&mut left).into_iter().zip(extents) {
+                match now.and_then(|now| self.rewind_order(&now, report)) {
+                    Ok(order) => {
+                        ordered.push((subject, report));
+                        orders.push(order);
+                    }
+                    Err(failure) => report.refuse(&failure),
+                }
             }
 
-            let partitions = now.topic.partitions.iter().zip(&report.partitions).map(|(led, one)| PartitionRewind {
-                leader_epoch: led.leader_epoch.0,
-                common_end_offset: one.common_end_offset,
-                kept_end_offset: Some(one.kept_end_offset).filter(|kept| *kept < one.end_offset),
-            });
-            let (name, topic_id, partitions) = (self.link.clone(), now.topic.id.0, Vec::from_iter(partitions));
-            let rewind = match report.is_deleted {
-                true => LinkOrder::Discard { name, topic_id, partitions },
-                false => LinkOrder::Rewind { name, topic_id, partitions },
-            };
-            let Err(failure) = order::<IgnoredAny>(&self.local.client, &rewind).await else { return Ok(()) };
-            let remedy = match failure.error_code() {
-                Some(ErrorCode::FencedLeaderEpoch) if Instant::now() < deadline => {
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                    continue;
-                }
-                Some(ErrorCode::PolicyViolation) => TIERED_REMEDY,
-                Some(ErrorCode::TopicAuthorizationFailed) => "run this command again as a user who may delete it",
-                _ => "run this command again",
-            };
-            return Err(Failure::failed(format!("{}; {remedy}", failure.message())));
+            let results = order_each(&self.local.client, &orders).await;
+            let has_time = Instant::now() < *deadline.get_or_insert(Instant::now() + PATIENCE);
+            for ((subject, report), result) in ordered.into_iter().zip(results) {
+                let Err(failure) = result else { continue };
+                let remedy = match failure.error_code() {
+                    Some(ErrorCode::FencedLeaderEpoch | ErrorCode::NotController) if has_time => {
+                        left.push((subject, report));
+                        continue;
+                    }
+                    Some(ErrorCode::PolicyViolation) => TIERED_REMEDY,
+                    Some(ErrorCode::TopicAuthorizationFailed) => "run this command again as a user who may delete it",
+                    _ => "run this command again",
+                };
+                report.refusal = Some(format!("{}; {remedy}", failure.message()));
+            }
+            if !left.is_empty() {
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
         }
+    }
+
+    fn rewind_order(&self, now: &Extent, report: &TopicReport) -> Result<LinkOrder, Failure> {
+        if !now.offsets.iter().map(|offsets| offsets.end.0).eq(report.partitions.iter().map(|one| one.end_offset)) {
+            return Err(Failure::failed("its log has changed since the comparison; run this command again"));
+        }
+        let partitions = now.topic.partitions.iter().zip(&report.partitions).map(|(led, one)| PartitionRewind {
+            leader_epoch: led.leader_epoch.0,
+            common_end_offset: one.common_end_offset,
+            kept_end_offset: Some(one.kept_end_offset).filter(|kept| *kept < one.end_offset),
+        });
+        let (name, topic_id, partitions) = (self.link.clone(), now.topic.id.0, Vec::from_iter(partitions));
+        Ok(match report.is_deleted {
+            true => LinkOrder::Discard { name, topic_id, partitions },
+            false => LinkOrder::Rewind { name, topic_id, partitions },
+        })
     }
 }
 
