@@ -107,19 +107,25 @@ impl Import {
                 }
             }
         }
-        for key in &plan.deletions {
-            let path = ["subjects", &key.subject, "versions", &key.version.to_string()];
-            match call::<Value>(&self.target, Method::DELETE, &path, &[], None).await {
-                Ok(_) => outcome.deleted_count += 1,
-                Err(error) if error.is_not_found() => {}
-                Err(error @ Error::Refused { status: 422, .. }) => {
-                    outcome.omissions.push(Omission::detail(format!("the soft deletion of {key}: {error}")));
+        for round in &plan.deletions {
+            let subjects = round.chunk_by(|a, b| a.subject == b.subject);
+            let subjects = subjects.map(|keys| Box::pin(stream::iter(keys).then(|key| self.soft_delete(key))));
+            let mut results = stream::iter(subjects).flatten_unordered(REQUESTS_IN_FLIGHT);
+            while let Some((key, result)) = results.next().await {
+                match result {
+                    Ok(_) => outcome.deleted_count += 1,
+                    Err(error) if error.is_not_found() => {}
+                    Err(error @ Error::Refused { status: 422, .. }) => {
+                        outcome.omissions.push(Omission::detail(format!("the soft deletion of {key}: {error}")));
+                    }
+                    Err(error) => return Err(error),
                 }
-                Err(error) => return Err(error),
             }
         }
-        for (scope, body) in &plan.configs {
-            match call::<Value>(&self.target, Method::PUT, &scope_path("config", scope), &[], Some(body)).await {
+        let changes = Vec::from_iter(plan.configs.iter().map(|(scope, body)| self.configure(scope, body)));
+        let mut results = stream::iter(changes).buffered(REQUESTS_IN_FLIGHT);
+        while let Some((scope, result)) = results.next().await {
+            match result {
                 Ok(_) => outcome.config_count += 1,
                 Err(error @ Error::Refused { status: 422, .. }) => {
                     outcome.omissions.push(Omission::detail(format!("the settings of {}: {error}", scope_name(scope))));
@@ -128,6 +134,17 @@ impl Import {
             }
         }
         Ok(())
+    }
+
+    async fn soft_delete<'a>(&self, key: &'a VersionKey) -> (&'a VersionKey, Result<Value>) {
+        let path = ["subjects", &key.subject, "versions", &key.version.to_string()];
+        let result = call(&self.target, Method::DELETE, &path, &[], None).await;
+        (key, result)
+    }
+
+    async fn configure<'a>(&self, scope: &'a Scope, body: &Value) -> (&'a Scope, Result<Value>) {
+        let result = call(&self.target, Method::PUT, &scope_path("config", scope), &[], Some(body)).await;
+        (scope, result)
     }
 
     /// `Some` if the target refuses only this version.

@@ -20,8 +20,8 @@ pub struct Plan {
     pub(super) source: Snapshot,
     /// The versions to copy. Each references only versions of earlier rounds, or of the target.
     pub(super) rounds: Vec<Vec<VersionKey>>,
-    /// Each precedes the versions that it references.
-    pub(super) deletions: Vec<VersionKey>,
+    /// In rounds. Each version precedes those that it references.
+    pub(super) deletions: Vec<Vec<VersionKey>>,
     /// Bodies for `PUT /config`.
     pub(super) configs: Vec<(Scope, Value)>,
     /// The scopes whose mode must be IMPORT during the copy, or is IMPORT already.
@@ -44,7 +44,7 @@ impl Plan {
 
     /// Versions that are soft-deleted at the source, and not yet at the target.
     pub fn deletion_count(&self) -> usize {
-        self.deletions.len()
+        self.deletions.iter().map(Vec::len).sum()
     }
 
     /// The subjects, and the registry itself, whose settings change.
@@ -66,7 +66,7 @@ impl Plan {
         let mut usable = BTreeSet::new();
         let mut unordered: BTreeSet<&VersionKey> = source.versions.keys().collect();
         for round in rounds(source) {
-            let mut copies = Vec::new();
+            let (mut copies, mut deletions) = (Vec::new(), Vec::new());
             for key in round {
                 unordered.remove(key);
                 let (stored, local) = (source.versions[key], target.versions.get(key));
@@ -90,10 +90,11 @@ impl Plan {
                 }
                 usable.insert(key);
                 if stored.is_deleted && local.is_none_or(|local| !local.is_deleted) {
-                    self.deletions.push(key.clone());
+                    deletions.push(key.clone());
                 }
             }
             self.rounds.push(copies);
+            self.deletions.push(deletions);
         }
         self.deletions.reverse();
         for key in unordered {
@@ -134,7 +135,7 @@ impl Plan {
     /// Only READWRITE is ever replaced, so a later run knows what to restore without a record of this one.
     fn add_modes(&mut self, target: &Snapshot) {
         let copied: BTreeSet<&str> = self.rounds.iter().flatten().map(|key| key.subject.as_str()).collect();
-        let deleted = self.deletions.iter().map(|key| key.subject.as_str());
+        let deleted = self.deletions.iter().flatten().map(|key| key.subject.as_str());
         let configured = self.configs.iter().filter_map(|(scope, _)| scope.as_deref());
         let changed: BTreeSet<&str> = copied.iter().copied().chain(deleted).chain(configured).collect();
         for (scope, body) in &target.modes {
@@ -264,7 +265,7 @@ mod tests {
         source.versions.values_mut().take(3).for_each(|stored| stored.is_deleted = true);
         let plan = Plan::new(source, &registry(&[("c", 3, None)]));
         assert_eq!(plan.rounds.iter().map(|round| subjects(round)).collect::<Vec<_>>(), ["d", "b", "a"]);
-        assert_eq!((subjects(&plan.deletions).as_str(), plan.present_count), ("abc", 1));
+        assert_eq!((subjects(&plan.deletions.concat()).as_str(), plan.present_count), ("abc", 1));
         assert!(plan.conflicts.is_empty() && plan.omissions.is_empty());
     }
 
