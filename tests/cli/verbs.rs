@@ -369,6 +369,25 @@ fn log_dump_gives_json_objects_with_the_records() {
 }
 
 #[test]
+fn log_verify_accepts_the_epoch_files_that_a_crash_leaves() {
+    let Some((mut node, cli)) = node_with(3) else { return };
+    node.kill();
+    node.restart();
+    cli.ok_with("topic produce t", b"later");
+    assert_eq!(node.stop(), Some(0));
+    let folder = node.data_dir().join("logs/t-0");
+    let verify = |text: &str| {
+        std::fs::write(folder.join("leader-epoch-checkpoint"), text).unwrap();
+        Cli::nowhere().run(&format!("log verify {}", folder.display()))
+    };
+    for text in ["", "0\n1\n", "\0\0\0\0\0\0\0\0", "0\n1\n0 0\n"] {
+        let ran = verify(text);
+        assert!(ran.code == 0 && ran.err.contains("; the node "), "{text:?}: {}{}", ran.out, ran.err);
+    }
+    assert_eq!(verify("0\n2\n0 0\n99 3\n").code, 1, "no crash leaves a wrong epoch");
+}
+
+#[test]
 fn broker_list_shows_a_dead_broker_that_is_not_fenced_yet() {
     let cluster = thalweg_tests::Cluster::start(2, &["broker.session.timeout.ms=120000"]);
     let cli = Cli::at(cluster.addrs().split(',').next().unwrap());

@@ -213,7 +213,8 @@ impl Report {
         Ok(())
     }
 
-    /// Each epoch that occurs in the log must be known, and begin no later than its first batch.
+    /// Each epoch that occurs in the log must be known, and begin no later than its first batch. A crash may leave the file torn or
+    /// without the latest epochs, because it follows the records to the disk (REPLICATION G3).
     fn epoch_checkpoint(&mut self, path: &Path) -> Result<(), Failure> {
         if !path.exists() {
             if !self.epochs.is_empty() {
@@ -224,13 +225,17 @@ impl Report {
         let known = match LeaderEpochs::parse(&read_small(path)?) {
             Ok(known) => known,
             Err(error) => {
-                self.problem(path, "", &error.to_string());
+                self.notes.push(format!("{}: {error}; the node rebuilds it", path.display()));
                 return Ok(());
             }
         };
         for (epoch, first) in self.epochs.clone() {
             // The file begins at the log start, and the first segment may still hold batches from before it.
             if known.entries().first().is_some_and(|oldest| epoch <= oldest.epoch.0 && first < oldest.start_offset.0) {
+                continue;
+            }
+            if known.entries().last().is_none_or(|latest| latest.epoch.0 < epoch) {
+                self.notes.push(format!("{} lacks leader epoch {epoch}; the node adds it", path.display()));
                 continue;
             }
             let entry = known.entries().iter().find(|entry| entry.epoch == LeaderEpoch(epoch));
