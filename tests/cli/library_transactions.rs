@@ -270,6 +270,10 @@ async fn abort_changes_nothing_without_an_open_transaction_and_a_confirmation() 
     let described = &cli.json(&format!("txn describe {name}"))[0];
     assert_eq!(described["state"], "Ongoing");
     assert_eq!(described["partitions"][1]["first_offset"], 2);
+    for format in ["table", "json"] {
+        let some = cli.run(&format!("txn describe missing {name} --format {format}"));
+        assert!(some.code == 3 && some.out.contains("Ongoing") && some.err.contains("missing"), "{}", some.err);
+    }
     assert_eq!(cli.json(&format!("txn abort {name} --yes"))["transactional_id"], name.as_str());
     assert!(matches!(producer.commit().await, Err(TransactionError::Fatal { .. })));
     assert_eq!(fixture.committed(), ["a", "a"]);

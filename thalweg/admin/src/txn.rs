@@ -27,20 +27,19 @@ impl TransactionDetails {
         id: &str,
         commands: &Commands,
     ) -> Result<TransactionDetails, Failure> {
-        Ok(TransactionDetails::fetch_each(admin, cluster, &[id.to_owned()], commands).await?.remove(0))
+        TransactionDetails::fetch_each(admin, cluster, &[id.to_owned()], commands).await.remove(0)
     }
 
-    /// In the order of the ids, which share their requests.
+    /// A result for each id, in their order. The ids share their requests.
     pub async fn fetch_each(
         admin: &Admin,
         cluster: &Metadata,
         ids: &[String],
         commands: &Commands,
-    ) -> Result<Vec<TransactionDetails>, Failure> {
+    ) -> Vec<Result<TransactionDetails, Failure>> {
         let described = admin.describe_transactions(ids).await;
-        let found = ids.iter().map(|id| explain(described[id].clone(), id, commands));
-        let transactions = found.collect::<Result<Vec<_>, _>>()?;
-        let partitions = BTreeSet::from_iter(transactions.iter().flat_map(|one| &one.partitions));
+        let transactions = Vec::from_iter(ids.iter().map(|id| explain(described[id].clone(), id, commands)));
+        let partitions = BTreeSet::from_iter(transactions.iter().flatten().flat_map(|one| &one.partitions));
         let open = open_in(admin, cluster, |tp| partitions.contains(tp)).await;
         let open = BTreeMap::from_iter(open.iter().map(|one| ((one.producer_id, &one.tp), one.first_offset.0)));
         let details = |transaction: TransactionDescription| {
@@ -48,7 +47,7 @@ impl TransactionDetails {
             let first_offsets = transaction.partitions.iter().filter_map(first).collect();
             TransactionDetails { transaction, first_offsets }
         };
-        Ok(transactions.into_iter().map(details).collect())
+        transactions.into_iter().map(|found| found.map(details)).collect()
     }
 
     pub fn view(&self) -> TransactionView<'_> {

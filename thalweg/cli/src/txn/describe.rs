@@ -26,11 +26,14 @@ impl Describe {
         let admin = self.connection.open().await?.admin();
         let commands = self.connection.commands();
         let cluster = admin.cluster().await?;
-        let all = TransactionDetails::fetch_each(&admin, &cluster, &self.ids, &commands).await?;
+        let all = TransactionDetails::fetch_each(&admin, &cluster, &self.ids, &commands).await;
         if self.output.format.is_data() {
-            return print_reports(self.output.format, all.iter().map(TransactionDetails::view));
+            if all.iter().any(Result::is_ok) {
+                print_reports(self.output.format, all.iter().flatten().map(TransactionDetails::view))?;
+            }
+            return Failure::all(all).map(drop);
         }
-        for (index, described) in all.iter().enumerate() {
+        for (index, described) in all.iter().flatten().enumerate() {
             if index > 0 {
                 print_line("")?;
             }
@@ -42,7 +45,7 @@ impl Describe {
                 ));
             }
         }
-        Ok(())
+        Failure::all(all).map(drop)
     }
 }
 
