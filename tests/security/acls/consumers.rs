@@ -63,3 +63,23 @@ fn a_classic_member_gets_a_topic_only_while_it_may_describe_it() {
         assert_eq!((&assigned[..], member.heartbeat()), (allowed, 0));
     }
 }
+
+/// A link asks for the subscription with a tagged field, and gets the names in another.
+#[test]
+fn offset_fetch_names_only_the_subscribed_topics_that_the_caller_may_describe() {
+    let server = Server::start(&[]);
+    let join = request!(ConsumerGroupHeartbeatRequest {
+        group_id: "g",
+        member_id: "m",
+        rebalance_timeout_ms: (60_000),
+        subscribed_topic_names: (Some(["mine", "secret"].map(calls::topic_name).into())),
+        topic_partitions: (Some(Vec::new()))
+    });
+    assert_eq!(server.admin().call(1, &join).error_code, 0);
+    server.grant(&[(Describe, Group, "g"), (Describe, Topic, "mine")]);
+    let mut request = request!(OffsetFetchRequest { groups: [{ group_id: "g", topics: (None) }] });
+    request.groups[0].unknown_tagged_fields.insert(10_000, vec![1].into());
+    let names = |mut conn: thalweg_tests::Conn| conn.call(8, &request).groups[0].unknown_tagged_fields[&10_001].clone();
+    assert_eq!(names(server.admin()), b"\x03\x05mine\x07secret"[..]);
+    assert_eq!(names(server.alice()), b"\x02\x05mine"[..]);
+}
