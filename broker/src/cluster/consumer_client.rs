@@ -46,7 +46,14 @@ impl ConsumerCalls {
         &self,
         member: v1::ConsumerHeartbeat,
     ) -> Result<v1::ConsumerHeartbeatResult, ErrorCode> {
-        self.heartbeats.submit(member).await.map_err(|error| to_client(&error))
+        // A member waits for its join or leave, and another may wait for the partitions that it reports as released. Only
+        // heartbeats that change nothing keep the pace.
+        let is_awaited = member.member_epoch <= 0 || member.owned.as_ref().is_some_and(|sets| !sets.topics.is_empty());
+        let result = self.heartbeats.begin(member);
+        if is_awaited {
+            self.heartbeats.hurry();
+        }
+        result.await.map_err(|error| to_client(&error))
     }
 
     /// Sends the waiting heartbeats now, because another request is queued behind one.
