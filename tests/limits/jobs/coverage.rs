@@ -8,7 +8,7 @@ use thalweg_tests::Cli;
 use super::jobs;
 
 /// A reason, and the commands and routes that have it. A noun stands for all its commands.
-const EXEMPT: [(&str, &str); 9] = [
+const EXEMPT: [(&str, &str); 7] = [
     (
         "asks no broker",
         "completion, man, generate, profile, log, health, security init, security issue, security rotate-ca, \
@@ -35,11 +35,6 @@ const EXEMPT: [(&str, &str); 9] = [
         "broker drain, broker undrain, broker remove, node remove, rebalance apply, rebalance cancel, \
          POST broker/drain, POST broker/undrain, POST rebalance/apply, POST rebalance/cancel",
     ),
-    (
-        "discards records, and so confirms each replica or topic before it turns to the next",
-        "partition rebuild, link reverse",
-    ),
-    ("uses the registry's API, which takes one version in a request", "schema import"),
 ];
 
 #[test]

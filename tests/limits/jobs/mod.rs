@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::Instant;
 
+use thalweg_tests::cli::Ran;
 use thalweg_tests::{Cli, Node, registry};
 
 /// A line of `list.txt`.
@@ -18,10 +19,11 @@ struct Job {
     is_shown: bool,
     may_fail: bool,
     is_for_copy: bool,
+    needs_damage: bool,
 }
 
 struct Measured {
-    /// By API, as the node has counted them.
+    /// By API, as the node has counted them. The requests to the schema registry count as one API.
     requests: BTreeMap<String, f64>,
     seconds: f64,
     node_cpu_seconds: f64,
@@ -37,15 +39,15 @@ fn jobs() -> Vec<Job> {
     let list = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/limits/jobs/list.txt")).unwrap();
     let jobs = list.lines().filter(|line| !line.starts_with('#')).map(|line| {
         let (marks, words): (Vec<_>, Vec<_>) = line.split(' ').partition(|word| MARKS.contains(word));
-        let [is_shown, may_fail, is_for_copy] = MARKS.map(|mark| marks.contains(&mark));
-        Job { line: words.join(" "), is_shown, may_fail, is_for_copy }
+        let [is_shown, may_fail, is_for_copy, needs_damage] = MARKS.map(|mark| marks.contains(&mark));
+        Job { line: words.join(" "), is_shown, may_fail, is_for_copy, needs_damage }
     });
     jobs.collect()
 }
 
 /// A result for each of [`jobs`]. Each partition of `wide` gets `record_count` records.
 fn measure_all(size: i32, record_count: usize) -> Vec<Measured> {
-    let (source, copy) = (Site::start(), Site::start());
+    let (mut source, mut copy) = (Site::start(), Site::start());
     let transactions = fill::cluster(&source.node, size, record_count);
     fill::files(source.cli.home(), size);
     let names = |kind: &str| Vec::from_iter((0..size).map(|number| format!("{kind}-{number}"))).join(" ");
@@ -56,11 +58,15 @@ fn measure_all(size: i32, record_count: usize) -> Vec<Measured> {
         ("QUEUES", names("q")),
         ("TRANSACTIONS", transactions.join(" ")),
         ("SOURCE", source.node.addr().to_owned()),
+        ("REGISTRY", source.node.registry_url()),
         ("HOME", source.cli.home().display().to_string()),
     ];
 
     let measure = |job: &Job| {
-        let site = if job.is_for_copy { &copy } else { &source };
+        let site = if job.is_for_copy { &mut copy } else { &mut source };
+        if job.needs_damage {
+            site.damage(size);
+        }
         let line = words.iter().fold(job.line.clone(), |line, (word, text)| line.replace(word, text));
         let before = site.requests();
         let (began, cpu_before) = (Instant::now(), site.cpu_seconds());
@@ -79,6 +85,16 @@ impl Site {
         let variables = [("THALWEG_BROKERS", node.addr().to_owned()), ("THALWEG_SCHEMA_REGISTRY", node.registry_url())];
         let cli = Cli::nowhere().with_variables(variables.map(|(name, value)| (name.to_owned(), value)).into());
         Site { node, cli }
+    }
+
+    fn damage(&mut self, size: i32) {
+        assert_eq!(self.node.stop(), Some(0));
+        for index in 0..size {
+            fs::write(self.node.data_dir().join(format!("logs/letters-{index}/thalweg.damaged")), "").unwrap();
+        }
+        self.node.restart();
+        let is_leaderless = |ran: &Ran| ran.out.matches(": elect broker").count() == size as usize;
+        self.cli.run_until("partition elect --unclean letters --dry-run", is_leaderless);
     }
 
     /// Returns why the job failed.
@@ -100,7 +116,10 @@ impl Site {
     fn requests(&self) -> BTreeMap<String, f64> {
         let metrics = self.node.http_get("/metrics");
         let rows = metrics.lines().filter_map(|line| line.strip_prefix("thalweg_requests_total")?.rsplit_once(' '));
-        rows.map(|(api, count)| (api.to_owned(), count.parse().unwrap())).collect()
+        let responses = metrics.lines().filter(|line| line.starts_with("thalweg_schema_registry_responses"));
+        let registry = responses.map(|line| line.rsplit_once(' ').unwrap().1.parse::<f64>().unwrap()).sum();
+        let rows = rows.map(|(api, count)| (api.to_owned(), count.parse().unwrap()));
+        rows.chain([("the registry".to_owned(), registry)]).collect()
     }
 
     fn cpu_seconds(&self) -> f64 {
@@ -111,4 +130,4 @@ impl Site {
     }
 }
 
-const MARKS: [&str; 3] = ["*", "?", "copy"];
+const MARKS: [&str; 4] = ["*", "?", "copy", "damaged"];

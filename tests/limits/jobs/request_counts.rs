@@ -21,8 +21,9 @@ fn no_command_or_page_sends_more_requests_to_a_larger_cluster() {
         let allowed = f64::from(LARGE - SMALL) / 2.0 + POLLS_PER_SECOND * large.seconds;
         for (api, count) in &large.requests {
             let before = small.requests.get(api).copied().unwrap_or(0.0);
-            let is_for_each = ONE_FOR_EACH.iter().any(|(end, name)| job.line.ends_with(end) && api.contains(name));
-            if count - before > allowed + if is_for_each { f64::from(LARGE - SMALL) } else { 0.0 } {
+            // The registry's API reads the settings of one subject, and writes one version, in a request.
+            let is_for_each = job.line.starts_with("schema import") && api == "the registry";
+            if count - before > allowed + if is_for_each { IMPORT_REQUESTS * f64::from(LARGE - SMALL) } else { 0.0 } {
                 faults.push(format!("{}: {before} and then {count} of {api}", job.line));
             }
         }
@@ -31,13 +32,8 @@ fn no_command_or_page_sends_more_requests_to_a_larger_cluster() {
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
 
-/// The end of a job's line, and the API that it calls once for each item.
-const ONE_FOR_EACH: [(&str, &str); 2] = [
-    // Kafka's protocol takes one group in a commit.
-    ("--to-earliest --execute", "OffsetCommit"),
-    // A producer looks up each topic at its first record, so that it does not write by outdated metadata.
-    ("topic replay letters", "Metadata"),
-];
+/// For each subject of one version.
+const IMPORT_REQUESTS: f64 = 3.0;
 const SMALL: i32 = 2;
 const LARGE: i32 = 62;
 const POLLS_PER_SECOND: f64 = 5.0;
