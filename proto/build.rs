@@ -18,6 +18,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".thalweg.v1.Command.kind.change_link")
         .boxed(".thalweg.v1.LinkChange.kind.update")
         .boxed(".thalweg.v1.ResetPartition.former_state")
+        .boxed(".thalweg.v1.RestorableRecord.part.topic")
+        .boxed(".thalweg.v1.RestorableChange.kind.undelete")
         .bytes(".")
         .btree_map(".")
         .compile_fds(descriptors.clone())?;

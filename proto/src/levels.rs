@@ -44,6 +44,8 @@ pub const LEVEL_OF_LINKED_PAUSES: u32 = 17;
 pub const LEVEL_OF_SOURCE_STARTS: u32 = 17;
 /// From this level on, the registries store where a group starts, and what it subscribes to while it has no members.
 pub const LEVEL_OF_STARTS: u32 = 17;
+/// From this level on, a deleted topic stays restorable for a time.
+pub const LEVEL_OF_UNDELETION: u32 = 17;
 /// From this level on, the journal of a log directory may have compressed frames.
 pub const LEVEL_OF_COMPRESSED_JOURNALS: u32 = 17;
 

@@ -16,6 +16,7 @@ mod share;
 pub mod stamp;
 pub mod subscription;
 pub mod timeline;
+pub mod undeletion;
 
 pub use crate::levels::*;
 pub use crate::offset_set::OffsetSet;

@@ -69,6 +69,10 @@ impl RequestContext {
         format!("/{}", self.connection.peer.ip().to_canonical())
     }
 
+    pub(crate) fn deleter(&self) -> thalweg_proto::v1::Deleter {
+        thalweg_proto::v1::Deleter { principal: self.caller().principal.clone(), host: self.client_host() }
+    }
+
     pub(crate) fn decode<M: Message>(&self, body: &Bytes) -> Result<M, CloseReason> {
         let mut reader = Reader::with_memory_limit(body.clone(), decoded_bytes_max(body.len()))
             .with_flattened_limit(FLATTENED_BYTES_MAX)

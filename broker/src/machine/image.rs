@@ -50,6 +50,10 @@ pub struct Image {
     pub(crate) names: Arc<TopicNames>,
     /// With the name and the index of the deletion.
     pub(crate) deleted_topics: SharedMap<TopicId, (TopicName, u64)>,
+    /// Of the topics that were undeleted.
+    pub(crate) restorations: SharedMap<TopicId, v1::Restoration>,
+    /// The deleted topics that can still be restored.
+    pub(crate) restorable: SharedMap<TopicId, Arc<v1::RestorableTopic>>,
     pub(crate) configs: SharedMap<ConfigScope, BTreeMap<String, String>>,
     pub(crate) group_configs: SharedMap<String, Arc<BTreeMap<String, String>>>,
     /// How many groups set each key. Invariant: no value is 0.

@@ -4,6 +4,7 @@
 //! election waits for that; a log takes its role from the image that is current when it has opened.
 
 mod background;
+mod keeping;
 mod moved;
 mod opening;
 mod unclaimed;
@@ -24,6 +25,7 @@ use super::replica_fetcher::ReplicaFetcherManager;
 use crate::config::keys;
 use crate::machine::image::{Changes, Image, PartitionImage};
 use crate::machine::replication::log_queue::Assignment;
+use crate::machine::replication::loss_guard::AcceptedLoss;
 use crate::machine::replication::replica::ReplicaSettings;
 use crate::partition::disk::log_dirs::{FoundLog, LogDirs};
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
@@ -61,6 +63,9 @@ struct Wanted {
     is_new: bool,
     /// The image's entry for the topic is no older than this broker's registration.
     is_current: bool,
+    /// The replica is in the ISR or the ELR.
+    is_counted_on: bool,
+    accepted_loss: AcceptedLoss,
 }
 
 impl Reconciler {
@@ -197,10 +202,10 @@ impl Reconciler {
             .map(|writer| (writer.partition().number, (writer.replica().known_epoch(), writer.into_log(error))))
             .collect();
         for partition in partitions {
-            self.dirs.discount(&partition.dir);
+            self.dirs.discount(&partition.dir());
             match logs.remove(&partition.number) {
-                Some((epoch, log)) => self.retire(partition.dir.clone(), log, partition.high_watermark(), epoch),
-                None => self.delete(partition.dir.clone(), partition.tp(), None),
+                Some((epoch, log)) => self.retire(partition.dir(), log, partition.high_watermark(), epoch),
+                None => self.delete(partition.dir(), partition.tp(), None),
             }
         }
     }
@@ -242,6 +247,8 @@ impl Reconciler {
             is_spare: registration.replicas.len() > 1 && !is_counted_on && is_current,
             is_new: self.is_new(registration) || created_in == Some(topic_id),
             is_current,
+            is_counted_on,
+            accepted_loss: self.image.accepted_loss(topic_id, index),
         })
     }
 
@@ -258,6 +265,7 @@ impl Reconciler {
             let registration = registered.clone();
             let level = image.level();
             let accepted_loss = image.accepted_loss(partition.topic_id, partition.index);
+            let restoration = image.restorations.get(&partition.topic_id).copied();
             let link = registered.leader.filter(|leader| *leader != node).map(|leader| self.fetchers.link(leader));
             let manager = Arc::clone(&self.manager);
             let configuration = configurations.get(&partition.topic).cloned();
@@ -285,6 +293,7 @@ impl Reconciler {
                     }
                     writer.check_election(accepted_loss, &registration);
                     writer.registered(&registration, link);
+                    restoration.into_iter().for_each(|restoration| writer.set_restored(restoration));
                     if is_configured {
                         writer.configured();
                     }

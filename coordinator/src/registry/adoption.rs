@@ -27,7 +27,7 @@ use super::protection::Protection;
 use super::recovery::{must_report, unled};
 use super::starts::new_partitions::in_adopted;
 use super::state::{State, id_bytes, topic_id};
-use super::{error, features, starts, tiering, topics};
+use super::{error, features, restorable, starts, tiering, topics};
 
 /// The (leader epoch, log end offset) of each broker's log of one partition.
 type Copies = BTreeMap<NodeId, (i32, i64)>;
@@ -149,7 +149,7 @@ pub(super) fn adopt(state: &State, context: &Context, command: &AdoptLogs) -> (O
         return (Outcome::Refused(error(ErrorCode::InvalidRequest, "the reports are out of date")), Vec::new());
     }
     let held = held(&reports);
-    let mut draft = Draft { state: state.clone(), records: Vec::new(), recovery, now_ms: context.time.0 };
+    let mut draft = Draft { state: state.clone(), records: Vec::new(), recovery, context };
     if recovery.pending {
         if let Some(catalog) = newer_catalog(recovery, command) {
             draft.take_level(catalog);
@@ -183,7 +183,7 @@ struct Draft<'a> {
     state: State,
     records: Vec<Record>,
     recovery: &'a RecoveryRecord,
-    now_ms: i64,
+    context: &'a Context,
 }
 
 impl Draft<'_> {
@@ -208,9 +208,12 @@ impl Draft<'_> {
         let listed: BTreeMap<_, _> =
             listed.filter_map(|topic| Some((topic_id(&topic.topic_id).ok()?, topic))).collect_tree();
         let deleted = self.state.topics().filter(|(_, topic)| !listed.contains_key(&topic.id));
-        for name in deleted.map(|(name, _)| name.to_owned()).collect::<Vec<_>>() {
-            self.remove_topic(&name);
-        }
+        let names = Vec::from_iter(deleted.map(|(name, _)| name.to_owned()));
+        // Below the recovery's index, so that an undeletion doubts the topic as the recovery does.
+        let deletion = Context { index: self.recovery.index.saturating_sub(1), ..*self.context };
+        let records = restorable::of_recovery(&self.state, &deletion, &names);
+        records.into_iter().filter_map(|record| record.kind).for_each(|kind| self.put(kind));
+        names.iter().for_each(|name| self.remove_topic(name));
         for (id, topic) in listed {
             if self.state.topic_name(id).is_none() {
                 self.add_topic(&topic.name, id, topic.internal);
@@ -284,10 +287,10 @@ impl Draft<'_> {
     fn add_topic(&mut self, name: &str, id: TopicId, internal: bool) {
         self.remove_topic(name);
         // A deleted topic that returns needs its objects.
-        if let Some(cancelled) = tiering::removals::cancel(&self.state, id).and_then(|record| record.kind) {
-            self.put(cancelled);
-        }
-        let (name, topic_id, created_at_ms) = (name.to_owned(), id_bytes(id), self.now_ms);
+        let cancelled =
+            restorable::forget(&self.state, id).into_iter().chain(tiering::removals::cancel(&self.state, id));
+        cancelled.filter_map(|record| record.kind).for_each(|kind| self.put(kind));
+        let (name, topic_id, created_at_ms) = (name.to_owned(), id_bytes(id), self.context.time.0);
         let created_index = starts::created_index(&self.state, self.recovery.index);
         let topic = TopicRecord { name, topic_id, internal, created_at_ms, created_index, ..TopicRecord::default() };
         self.put(Kind::Topic(topic));
@@ -394,4 +397,4 @@ fn held<'a>(reports: &[(&RegisterBrokerRequest, &'a LogReport)]) -> Held<'a> {
 }
 
 /// Of one topic. A folder with a higher number is not a partition.
-const PARTITIONS_MAX: i32 = 100_000;
+pub(super) const PARTITIONS_MAX: i32 = 100_000;

@@ -6,6 +6,7 @@ use thalweg_model::collect::CollectTree;
 use thalweg_model::limits::{CHANGES_MAX, STRING_BYTES_MAX};
 use thalweg_model::topic_config::{ConfigType, edited_list, key};
 use thalweg_model::{Durability, ErrorCode};
+use thalweg_proto::undeletion::GRACE_KEY;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::config_change::Op;
 use thalweg_proto::v1::config_record::Resource;
@@ -123,6 +124,7 @@ pub(super) fn precheck(state: &State, command: &AlterConfigs) -> Result<Option<O
                 tiering::settings::check_level(state, &records)?;
                 super::plans::check_automatic_level(state, &records)?;
                 check_founding_levels(state, &records)?;
+                check_grace(&records)?;
                 record_count += records.len();
                 usage = records.iter().flat_map(|record| &record.kind).fold(usage, |sum, kind| sum.with(state, kind));
             }
@@ -142,6 +144,18 @@ fn check_founding_levels(state: &State, records: &[Record]) -> Result<(), KafkaE
         Some((since, key)) => Err(topic_values::not_finalized(key, since)),
         None => Ok(()),
     }
+}
+
+/// Only the leader checks this, because coordinators of release 0.7.0 store any property.
+fn check_grace(records: &[Record]) -> Result<(), KafkaError> {
+    let is_of_one_broker = |record: &Record| {
+        matches!(&record.kind, Some(record::Kind::Config(config))
+            if config.key == GRACE_KEY && config.value.is_some() && !config.name.is_empty())
+    };
+    if records.iter().any(is_of_one_broker) {
+        return Err(error(ErrorCode::InvalidConfig, format!("{GRACE_KEY} is the cluster's, not that of one broker")));
+    }
+    Ok(())
 }
 
 fn alter_each<'a>(

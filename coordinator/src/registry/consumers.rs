@@ -71,6 +71,20 @@ impl ConsumerGroups {
         self.0.values().flat_map(|group| group.records(true))
     }
 
+    /// The records that remove a consumer group's members in `epoch`. The caller stores that epoch.
+    pub(super) fn without_members(&self, id: &str, epoch: i32) -> impl Iterator<Item = Record> {
+        let kinds = self.get(id).into_iter().flat_map(|group| group.records(false)).map(move |kind| match kind {
+            Kind::ConsumerGroup(header) => Kind::ConsumerGroup(ConsumerGroupRecord {
+                removed: false,
+                version: header.version + 1,
+                assignment_epoch: epoch,
+                ..header
+            }),
+            removal => removal,
+        });
+        kinds.map(|kind| Record { kind: Some(kind) })
+    }
+
     /// The records that remove a consumer group, apart from its `GroupRecord` and offsets.
     pub(super) fn removals(&self, id: &str) -> impl Iterator<Item = Record> {
         self.get(id).into_iter().flat_map(|group| group.records(false)).map(|kind| Record { kind: Some(kind) })

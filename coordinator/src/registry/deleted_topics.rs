@@ -12,7 +12,7 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use thalweg_model::{LeaderEpoch, TopicId};
 use thalweg_proto::LEVEL_OF_DELETED_TOPICS;
 use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{DeletedTopicRecord, Record, TopicRemoved};
+use thalweg_proto::v1::{DeletedTopicRecord, Record, RestorableTopic, TopicRemoved};
 
 use super::features;
 use super::state::{ReplayError, State, id_bytes, topic_id};
@@ -91,15 +91,29 @@ impl DeletedTopics {
     }
 }
 
-/// Extends the records of a DeleteTopics command at `index`. A recovery also removes topics, but on weaker evidence, so it adds none.
-pub(super) fn remember(state: &State, index: u64, mut records: Vec<Record>) -> Vec<Record> {
+/// Extends the records of a command at `index` that deletes topics, or ends the grace of the `ended` ones. A recovery also removes
+/// topics, but on weaker evidence, so it adds none.
+pub(super) fn remember(
+    state: &State,
+    index: u64,
+    mut records: Vec<Record>,
+    ended: &[(TopicId, &RestorableTopic)],
+) -> Vec<Record> {
     if state.feature_level(features::VERSION) >= LEVEL_OF_DELETED_TOPICS {
         let topics = records.iter().filter_map(|record| match &record.kind {
             Some(Kind::TopicRemoved(removed)) => Some(deletion(state, index, removed)),
             _ => None,
         });
-        let added = state.deleted_topics.add(topics.collect(), COUNT_MAX);
-        records.extend(added);
+        let (mut topics, mut table) = (Vec::from_iter(topics), state.deleted_topics.clone());
+        // Brokers delete the kept logs only now, so the entry must be a recent one, also if it has been displaced.
+        for (id, topic) in ended {
+            let next_leader_epoch = table.by_age.get(&(topic.index, *id)).map_or(0, |old| old.next_leader_epoch);
+            topics.push(DeletedTopicRecord { name: topic.name.clone(), next_leader_epoch, ..record((index, *id)) });
+            let removal = DeletedTopicRecord { removed: true, ..record((topic.index, *id)) };
+            table.replay(&removal).expect("the id has 16 bytes");
+            records.push(Record { kind: Some(Kind::DeletedTopic(removal)) });
+        }
+        records.extend(table.add(topics, COUNT_MAX));
     }
     records
 }

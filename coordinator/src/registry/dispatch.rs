@@ -9,9 +9,9 @@ use super::outcome::Outcome;
 use super::protection::{Protection, Review};
 use super::state::State;
 use super::{
-    adoption, brokers, configs, consumers, coordinators, deleted_topics, dormancy, durability, error, features, groups,
-    handover, isr, leaders, lifecycle, links, losses, marks, offline, offsets, pauses, plans, prefix_limits,
-    producer_ids, reassignment, replicas, resources, revocations, schemas, shares, slow, starts, streams, tiering,
+    adoption, brokers, configs, consumers, coordinators, dormancy, durability, error, features, groups, handover, isr,
+    leaders, lifecycle, links, losses, marks, offline, offsets, pauses, plans, prefix_limits, producer_ids,
+    reassignment, replicas, resources, restorable, revocations, schemas, shares, slow, starts, streams, tiering,
     tokens, topics, transactions,
 };
 
@@ -29,6 +29,7 @@ pub(super) fn decide(state: &State, context: &Context, kind: &Kind, protection: 
     if is_local {
         losses::mark_offsets(state, &mut records);
     }
+    restorable::add_consequences(state, context, kind, &mut records);
     dormancy::add_consequences(state, context, kind, &mut records);
     lifecycle::add_group_removals(state, &mut records);
     pauses::holds::complete(state, context, &mut records);
@@ -65,10 +66,10 @@ fn dispatch(state: &State, context: &Context, kind: &Kind, protection: Protectio
             (Outcome::CreatedTopics(results), records)
         }
         Kind::DeleteTopics(command) => {
-            let (results, records) = topics::delete_topics(state, &command.topics, protection);
-            let records = tiering::removals::remember(state, context.index, records);
-            (Outcome::DeletedTopics(results), deleted_topics::remember(state, context.index, records))
+            let (results, records) = restorable::delete(state, context, command, protection);
+            (Outcome::DeletedTopics(results), records)
         }
+        Kind::ChangeRestorable(change) => restorable::decide(state, context, change),
         Kind::CreatePartitions(command) => {
             let (results, records) = topics::create_partitions(state, context, &command.topics, command.partitions_max);
             (Outcome::GrownTopics(results), records)

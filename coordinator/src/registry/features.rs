@@ -77,6 +77,7 @@ pub(crate) fn required_level(kind: &Kind) -> u32 {
         Kind::MarkSlow(_) => thalweg_proto::LEVEL_OF_SLOW_BROKERS,
         Kind::WithdrawReplicas(_) | Kind::ElectReplica(_) => thalweg_proto::LEVEL_OF_REPAIR,
         Kind::StoreStarts(_) => thalweg_proto::LEVEL_OF_STARTS,
+        Kind::ChangeRestorable(_) => thalweg_proto::LEVEL_OF_UNDELETION,
         Kind::ChangePause(_) => thalweg_proto::LEVEL_OF_PAUSES,
         Kind::ChangeLimit(_) | Kind::MarkLimit(_) => thalweg_proto::LEVEL_OF_LIMITS,
         Kind::ChangeLink(change) if matches!(&change.kind, Some(Change::FollowLimits(_))) => {

@@ -2,7 +2,7 @@
 
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::streams_record::Part;
-use thalweg_proto::v1::{Record, schema_entry};
+use thalweg_proto::v1::{Record, restorable_record, schema_entry};
 
 use super::pauses::table::is_removal;
 use super::state::ReplayError;
@@ -203,6 +203,15 @@ pub(crate) fn store_ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, Rep
             let key = Key::new(BUCKET_TOPIC).raw(&record.topic_id).end();
             vec![if record.removed { Op::Delete { key } } else { put(key) }]
         }
+        Kind::Restorable(record) => {
+            let (part, number) = match record.part.as_ref().ok_or(ReplayError::UnknownKind)? {
+                restorable_record::Part::Topic(_) => (0, 0),
+                restorable_record::Part::Records(records) => (1, records.number.into()),
+                restorable_record::Part::Marker(marker) => (2, marker.producer_id),
+            };
+            let key = Key::new(RESTORABLE).raw(&record.topic_id).raw(&[part]).raw(&i64::to_be_bytes(number)).end();
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
         Kind::DeletedTopic(record) => {
             let key = Key::new(DELETED_TOPIC).raw(&record.index.to_be_bytes()).raw(&record.topic_id).end();
             vec![if record.removed { Op::Delete { key } } else { put(key) }]
@@ -289,6 +298,7 @@ const SHARE_GROUP: u8 = 119;
 const SHARE_MEMBER: u8 = 120;
 const SHARE_PARTITION: u8 = 121;
 const GROUP_ACTIVITY: u8 = 140;
+const RESTORABLE: u8 = 150;
 const ACL: u8 = 100;
 const SCRAM_CREDENTIAL: u8 = 101;
 const DECOY_KEY: u8 = 102;

@@ -79,6 +79,7 @@ fn check_sizes(kind: &Kind) -> Checked {
         Kind::ForgetTopics(emptied) => check_count(emptied.topic_ids.len(), PARTITIONS_MAX, "topics"),
         Kind::ChangePause(change) => check_pause(change),
         Kind::StoreStarts(command) => check_bytes(command, ADMIN_BYTES_MAX),
+        Kind::ChangeRestorable(change) => check_bytes(change, ADMIN_BYTES_MAX),
         Kind::ChangeLimit(command) => check_bytes(command, LIMIT_BYTES_MAX),
         Kind::MarkLimit(command) => check_bytes(command, LIMIT_BYTES_MAX),
         Kind::ChangeLink(change) => links::check(change),

@@ -50,6 +50,7 @@ pub(crate) mod refusals;
 mod replicas;
 pub(crate) mod resets;
 pub(crate) mod resources;
+pub(crate) mod restorable;
 pub mod retention_groups;
 pub(crate) mod revocations;
 pub(crate) mod safe_defaults;

@@ -4,7 +4,7 @@ use thalweg_model::Timestamp;
 use thalweg_proto::v1::{
     AddToTransactionResponse, AllocateProducerIdsResponse, AlterIsrResponse, AlteredConfig, CreatedTopic,
     DeleteOffsetsResponse, DeletedTopic, ElectedPartition, GroupCommitResult, GrownTopic, KafkaError, ProducerResponse,
-    ReassignedPartition, RegisterBrokerResponse, SecurityResult, ShareResult,
+    ReassignedPartition, RegisterBrokerResponse, SecurityResult, ShareResult, UndeleteResponse,
 };
 
 use crate::registry::tokens::Admitted;
@@ -19,6 +19,11 @@ pub enum Outcome {
     Registered(RegisterBrokerResponse),
     CreatedTopics(Vec<CreatedTopic>),
     DeletedTopics(Vec<DeletedTopic>),
+    Undeleted {
+        response: Box<UndeleteResponse>,
+        /// The groups whose members were removed.
+        fenced_group_ids: Vec<String>,
+    },
     GrownTopics(Vec<GrownTopic>),
     AlteredConfigs(Vec<AlteredConfig>),
     ProducerIds(AllocateProducerIdsResponse),
@@ -32,7 +37,7 @@ pub enum Outcome {
     Producer(ProducerResponse),
     Shares(Vec<ShareResult>),
     AddedToTransaction(AddToTransactionResponse),
-    /// Transactional ids were checked for expiry at this time.
+    /// Transactional ids, or restorable topics, were checked for expiry at this time.
     CheckedExpiry(Timestamp),
     /// One result for each change of a head.
     CommittedHeads(Vec<KafkaError>),

@@ -178,6 +178,16 @@ impl<'a> Layers<'a> {
     }
 }
 
+/// How long the topic keeps its records, by the cluster's defaults. `None` if they do not expire by age alone.
+pub(super) fn retention_ms(state: &State, name: &str) -> Option<i64> {
+    let review = Review::new(state, Protection::Binds, &NO_VALUES);
+    let layers = review.layers(name, &NO_VALUES);
+    let names = RETENTION_KEYS.into_iter().find(|(key, _)| *key == "retention.ms")?;
+    let is_held = !layers.value((topic_config::retention_groups::KEY, None)).trim().is_empty();
+    let applies = protection::applies(names.0, layers.value(POLICY_NAMES)) && !is_held;
+    layers.value(names).trim().parse().ok().filter(|ms| applies && *ms >= 0)
+}
+
 fn is_protected(state: &State, topic: &str) -> bool {
     configs::of_topic(state, topic).is_some_and(protection::is_on)
 }

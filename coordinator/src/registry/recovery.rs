@@ -188,6 +188,8 @@ fn reset(kind: Kind, source: &State, recovery: &RecoveryRecord, now: Timestamp) 
         // Topics may have been promoted since, and groups may have moved here.
         Kind::Link(link) => Some(Kind::Link(LinkRecord { is_paused: true, ..link })),
         Kind::LinkedTopic(_) | Kind::LinkedPartition(_) | Kind::LinkedGroup(_) | Kind::LinkedItem(_) => Some(kind),
+        // An undeletion allows for the recovery.
+        Kind::Restorable(_) => Some(kind),
         Kind::BucketTopic(_) | Kind::SchemaEntry(_) | Kind::SchemaHead(_) => Some(kind),
     }
 }

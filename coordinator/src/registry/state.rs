@@ -35,6 +35,7 @@ use super::pauses::table::Pauses;
 use super::persistent::{Map, shrink, upsert};
 use super::prefix_limits::PrefixLimits;
 use super::resets::Resets;
+use super::restorable::RestorableTable;
 use super::schemas::table::SchemaTable;
 use super::security::Security;
 use super::shares::table::ShareTable;
@@ -77,6 +78,7 @@ pub struct State {
     transactions: Transactions,
     pub(super) security: Arc<Security>,
     pub(super) deleted_topics: DeletedTopics,
+    pub(crate) restorable: RestorableTable,
     pub(super) tiering: TierTable,
     pub(super) links: LinkTable,
     pub(crate) schemas: SchemaTable,
@@ -97,6 +99,7 @@ pub struct Topic {
     pub flushed_index: u64,
     /// The entry that created it; 0 below level 17.
     pub created_index: u64,
+    pub restoration: Option<thalweg_proto::v1::Restoration>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -349,6 +352,7 @@ impl State {
             Kind::SchemaHead(head) => self.schemas.head = Some(*head),
             Kind::BucketTopic(record) => self.tiering.replay_deleted_topic(record.clone())?,
             Kind::DeletedTopic(record) => self.deleted_topics.replay(record)?,
+            Kind::Restorable(record) => self.restorable.replay(record)?,
         }
         Ok(())
     }
@@ -362,6 +366,7 @@ impl State {
             grows: topic.grows,
             flushed_index: topic.flushed_index,
             created_index: topic.created_index,
+            restoration: topic.restoration,
         };
         self.topics.insert(&topic.name, stored);
         self.partitions.set_growing(id, topic.grows);
@@ -394,6 +399,7 @@ impl Topic {
             grows: self.grows,
             flushed_index: self.flushed_index,
             created_index: self.created_index,
+            restoration: self.restoration,
         }
     }
 }

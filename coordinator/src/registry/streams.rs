@@ -61,6 +61,17 @@ impl StreamsGroups {
         Ok(())
     }
 
+    /// The records that remove a streams group's members in `epoch`. The caller stores that epoch.
+    pub(super) fn without_members(&self, id: &str, epoch: i32) -> Vec<Record> {
+        let Some(group) = self.get(id) else { return Vec::new() };
+        let version = group.header.version + 1;
+        let header =
+            StreamsHeader { version, assignment_epoch: epoch, shutdown_member_id: None, ..group.header.clone() };
+        let members = group.members.keys().map(|id| StreamsMemberChange { member_id: id.clone(), member: None });
+        let parts = members.map(Part::Member).chain([Part::Header(header)]);
+        parts.map(|part| Record { kind: Some(kind(id, part)) }).collect()
+    }
+
     /// The record that removes a streams group, apart from its `GroupRecord` and offsets.
     pub(super) fn removal(&self, id: &str) -> Option<Record> {
         self.get(id).map(|_| Record { kind: Some(kind(id, Part::Removed(true))) })

@@ -190,6 +190,7 @@ impl Placed {
             grows: grows(state, topic),
             flushed_index: 0,
             created_index: starts::created_index(state, context.index),
+            restoration: None,
         };
         let mut records = vec![Record { kind: Some(Kind::Topic(stored.to_record(&topic.name))) }];
         for entry in topic.configs.iter().filter(|entry| entry.value.is_some()) {
@@ -220,16 +221,7 @@ fn plan(
     partitions_max: i32,
     seed: &mut Seed,
 ) -> Result<Placed, KafkaError> {
-    let name =
-        TopicName::new(&topic.name).map_err(|cause| error(ErrorCode::InvalidTopicException, cause.to_string()))?;
-    if state.topic(name.as_str()).is_some() {
-        return Err(error(ErrorCode::TopicAlreadyExists, format!("topic '{name}' exists already")));
-    }
-    if let Some(other) = colliding(state, created, name.as_str()) {
-        let message =
-            format!("topic '{name}' differs from '{other}' only by '.' and '_', which metrics cannot distinguish");
-        return Err(error(ErrorCode::InvalidTopicException, message));
-    }
+    check_name(state, created, &topic.name)?;
     let config = check_configs(state, &topic.configs)?;
     let replicas = if topic.assignments.is_empty() {
         check_count(topic.partitions, partitions_max)?;
@@ -261,6 +253,20 @@ fn plan(
         id = seed.next_topic_id();
     }
     Ok(Placed { id, replicas })
+}
+
+/// Whether a new topic may have this name. `created` has the earlier topics of the same command.
+pub(super) fn check_name(state: &State, created: &BTreeMap<String, &str>, name: &str) -> Result<(), KafkaError> {
+    let name = TopicName::new(name).map_err(|cause| error(ErrorCode::InvalidTopicException, cause.to_string()))?;
+    if state.topic(name.as_str()).is_some() {
+        return Err(error(ErrorCode::TopicAlreadyExists, format!("topic '{name}' exists already")));
+    }
+    if let Some(other) = colliding(state, created, name.as_str()) {
+        let message =
+            format!("topic '{name}' differs from '{other}' only by '.' and '_', which metrics cannot distinguish");
+        return Err(error(ErrorCode::InvalidTopicException, message));
+    }
+    Ok(())
 }
 
 /// The most replicas that a new topic can have now, on brokers that are alive or restarting.
@@ -438,7 +444,7 @@ fn colliding<'a>(state: &'a State, created: &'a BTreeMap<String, &str>, name: &s
     state.colliding_topic(name).or_else(|| created.get(&name.replace('.', "_")).copied())
 }
 
-fn is_internal(name: &str) -> bool {
+pub(super) fn is_internal(name: &str) -> bool {
     matches!(name, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
 }
 

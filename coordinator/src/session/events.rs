@@ -78,6 +78,10 @@ pub enum Call {
         stream: Option<Ticket>,
     },
     ReportMarkers(v1::ReportMarkersRequest),
+    FindEmptyTopics(Vec<v1::TopicRef>),
+    FollowUndeletion {
+        fenced_group_ids: Vec<String>,
+    },
 }
 
 impl Call {
@@ -113,6 +117,7 @@ impl Call {
             | Call::RaiseLevel { .. } => true,
             Call::DescribeConsumers(_) | Call::ReportLoad(_) | Call::ReportBounds(_) | Call::ReportSizes(_) => true,
             Call::ChangePause(_) | Call::DescribePauses(_) => true,
+            Call::FindEmptyTopics(_) | Call::FollowUndeletion { .. } => true,
             // A repeated partial heartbeat could be fenced. After an error, the client sends a full one.
             Call::ConsumerHeartbeats(_) | Call::StreamsHeartbeat(_) => false,
             Call::RebalanceConsumers(_) | Call::ReportCreationFailure { .. } => false,
@@ -139,6 +144,7 @@ impl Call {
             }
             Call::DescribeConsumers(_) | Call::RebalanceConsumers(_) => false,
             Call::ChangePause(_) | Call::DescribePauses(_) => false,
+            Call::FindEmptyTopics(_) | Call::FollowUndeletion { .. } => true,
             // Decisions go through the log, and partitions ignore an outdated transaction number or marker (T1, T3).
             Call::Transaction(_) | Call::PollMarkers { .. } | Call::ReportMarkers(_) => true,
             Call::ReportUnreachable(_)
@@ -201,4 +207,7 @@ pub enum Reply {
     /// The stream to poll next, and markers. `None`: the stream has ended.
     PollMarkers(Option<(Ticket, v1::MarkerBatch)>),
     ReportMarkers,
+    /// Their ids.
+    EmptyTopics(Vec<bytes::Bytes>),
+    FollowUndeletion,
 }

@@ -70,6 +70,8 @@ fn request_bytes(call: &Call) -> Option<usize> {
         | Call::DescribeConsumers(_)
         | Call::ChangePause(_)
         | Call::DescribePauses(_)
+        | Call::FindEmptyTopics(_)
+        | Call::FollowUndeletion { .. }
         | Call::RebalanceConsumers(_) => None,
     }
 }

@@ -2,21 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_model::{LeaderEpoch, MonoTime, NodeId, mutant};
-use thalweg_proto::v1::transactional_id_record::Phase;
+use thalweg_model::{LeaderEpoch, MonoTime, NodeId, TopicId, mutant};
 use thalweg_proto::v1::{MarkerBatch, TransactionMarker, TransactionPartition, TransactionalIdRecord};
 
 use super::Ticket;
 use super::events::{Effect, Reply};
 use crate::registry::state::{State, id_bytes};
-use crate::registry::transactions::{PartitionKey, partition_key};
+use crate::registry::transactions::{PartitionKey, marker_of, partition_key};
 
 #[derive(Default)]
 pub(super) struct Markers {
-    /// By producer id. Invariant: each has a partition left.
-    pending: BTreeMap<i64, Pending>,
+    /// Invariant: each has a partition left.
+    pending: BTreeMap<Key, Pending>,
     streams: BTreeMap<NodeId, Stream>,
 }
+
+/// A producer id. With a topic, the marker of an earlier transaction that was kept for its undeletion.
+type Key = (i64, Option<TopicId>);
 
 struct Pending {
     /// Without partitions.
@@ -36,33 +38,63 @@ struct Stream {
     id: Ticket,
     /// The waiting poll, and when it gets an empty batch.
     poll: Option<(Ticket, MonoTime)>,
-    /// Producer ids that may have unsent markers for this broker.
-    unsent: BTreeSet<i64>,
+    /// Those that may have unsent markers for this broker.
+    unsent: BTreeSet<Key>,
 }
 
 impl Markers {
     pub(super) fn start(&mut self, now: MonoTime, state: &State, record: &TransactionalIdRecord) {
-        let latest = record.latest.unwrap_or_default();
-        let marker = TransactionMarker {
-            producer_id: latest.producer_id,
-            producer_epoch: latest.marker_epoch,
-            transaction_number: latest.number,
-            commit: record.phase() == Phase::PrepareCommit,
-            partitions: Vec::new(),
-        };
-        let keys = state.transactions().partitions_of(latest.producer_id);
-        let mut pending = Pending { marker, partitions: keys.map(|key| (key, Delivery::default())).collect() };
-        pending.route(now, state, &mut self.streams);
+        let marker = marker_of(record);
+        let partitions = state.transactions().partitions_of(marker.producer_id);
+        self.insert(now, state, None, &marker, partitions);
+    }
+
+    /// Does nothing while the topic is deleted, or the marker is under way.
+    pub(super) fn start_kept(&mut self, now: MonoTime, state: &State, topic: TopicId, marker: &TransactionMarker) {
+        if state.topic_name(topic).is_some() && !self.pending.contains_key(&(marker.producer_id, Some(topic))) {
+            self.insert(now, state, Some(topic), marker, marker.partitions.iter().filter_map(partition_key));
+        }
+    }
+
+    fn insert(
+        &mut self,
+        now: MonoTime,
+        state: &State,
+        topic: Option<TopicId>,
+        marker: &TransactionMarker,
+        partitions: impl Iterator<Item = PartitionKey>,
+    ) {
+        let (key, marker) = ((marker.producer_id, topic), TransactionMarker { partitions: Vec::new(), ..*marker });
+        let mut pending = Pending { marker, partitions: partitions.map(|key| (key, Delivery::default())).collect() };
+        pending.route(key, now, state, &mut self.streams);
         if !pending.partitions.is_empty() {
-            self.pending.insert(latest.producer_id, pending);
+            self.pending.insert(key, pending);
         }
     }
 
     pub(super) fn remove(&mut self, producer_id: i64) {
-        self.pending.remove(&producer_id);
+        self.remove_key((producer_id, None));
+    }
+
+    fn remove_key(&mut self, key: Key) {
+        self.pending.remove(&key);
         for stream in self.streams.values_mut() {
-            stream.unsent.remove(&producer_id);
+            stream.unsent.remove(&key);
         }
+    }
+
+    /// Returns the topics whose kept marker this report completes.
+    pub(super) fn kept_written(&mut self, marker: &TransactionMarker) -> Vec<TopicId> {
+        let mut finished = Vec::new();
+        for key @ (topic, _) in marker.partitions.iter().filter_map(partition_key) {
+            let Some(pending) = self.pending_of(marker, Some(topic)) else { continue };
+            pending.partitions.remove(&key);
+            if pending.partitions.is_empty() {
+                self.remove_key((marker.producer_id, Some(topic)));
+                finished.push(topic);
+            }
+        }
+        finished
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -71,12 +103,12 @@ impl Markers {
 
     /// One of the partitions that have not reported this producer's marker.
     pub(super) fn missing(&self, producer_id: i64) -> Option<PartitionKey> {
-        self.pending.get(&producer_id)?.partitions.keys().next().copied()
+        self.pending.get(&(producer_id, None))?.partitions.keys().next().copied()
     }
 
     /// Returns whether this was the last report of its transaction.
     pub(super) fn written(&mut self, marker: &TransactionMarker) -> bool {
-        let Some(pending) = self.pending_of(marker) else { return false };
+        let Some(pending) = self.pending_of(marker, None) else { return false };
         for key in marker.partitions.iter().filter_map(partition_key) {
             pending.partitions.remove(&key);
         }
@@ -88,7 +120,7 @@ impl Markers {
     }
 
     pub(super) fn failed(&mut self, now: MonoTime, marker: &TransactionMarker) {
-        let Some(pending) = self.pending_of(marker) else { return };
+        let Some(pending) = self.pending_of(marker, None) else { return };
         for key in marker.partitions.iter().filter_map(partition_key) {
             pending.partitions.entry(key).and_modify(|delivery| delivery.resend_at = Some(now));
         }
@@ -97,14 +129,14 @@ impl Markers {
     /// Follows leader changes, failures and deleted topics. Returns the producer ids that have no partition left.
     pub(super) fn reroute(&mut self, now: MonoTime, state: &State) -> Vec<i64> {
         let mut finished = Vec::new();
-        for (producer_id, pending) in &mut self.pending {
-            pending.route(now, state, &mut self.streams);
+        for (key, pending) in &mut self.pending {
+            pending.route(*key, now, state, &mut self.streams);
             if pending.partitions.is_empty() {
-                finished.push(*producer_id);
+                finished.push(*key);
             }
         }
-        finished.iter().for_each(|producer_id| self.remove(*producer_id));
-        finished
+        finished.iter().for_each(|key| self.remove_key(*key));
+        finished.into_iter().filter(|(_, topic)| topic.is_none()).map(|(producer_id, _)| producer_id).collect()
     }
 
     pub(super) fn poll(
@@ -136,14 +168,14 @@ impl Markers {
             let Some((ticket, due)) = stream.poll else { continue };
             let (mut markers, mut room) = (Vec::new(), BATCH_PARTITIONS_MAX);
             while room > 0
-                && let Some(producer_id) = stream.unsent.pop_first()
+                && let Some(key) = stream.unsent.pop_first()
             {
-                let pending = self.pending.get_mut(&producer_id);
+                let pending = self.pending.get_mut(&key);
                 let Some(marker) = pending.and_then(|pending| pending.take(now, *broker, room)) else { continue };
                 room -= marker.partitions.len();
                 markers.push(marker);
                 if room == 0 {
-                    stream.unsent.insert(producer_id);
+                    stream.unsent.insert(key);
                 }
             }
             if !markers.is_empty() || now >= due {
@@ -157,15 +189,15 @@ impl Markers {
         self.streams.values().filter_map(|stream| Some(stream.poll?.1)).min()
     }
 
-    fn pending_of(&mut self, marker: &TransactionMarker) -> Option<&mut Pending> {
-        let pending = self.pending.get_mut(&marker.producer_id)?;
+    fn pending_of(&mut self, marker: &TransactionMarker, topic: Option<TopicId>) -> Option<&mut Pending> {
+        let pending = self.pending.get_mut(&(marker.producer_id, topic))?;
         (pending.marker.transaction_number == marker.transaction_number || mutant!("txn-report-number"))
             .then_some(pending)
     }
 }
 
 impl Pending {
-    fn route(&mut self, now: MonoTime, state: &State, streams: &mut BTreeMap<NodeId, Stream>) {
+    fn route(&mut self, key: Key, now: MonoTime, state: &State, streams: &mut BTreeMap<NodeId, Stream>) {
         self.partitions.retain(|(topic, index), delivery| {
             let Some(partition) = state.partition(*topic, *index) else { return false };
             let leader = partition.leader.map(|leader| (leader, partition.leader_epoch));
@@ -173,7 +205,7 @@ impl Pending {
             if leader != delivery.leader || is_due {
                 *delivery = Delivery { leader, resend_at: None };
                 if let Some(stream) = partition.leader.and_then(|leader| streams.get_mut(&leader)) {
-                    stream.unsent.insert(self.marker.producer_id);
+                    stream.unsent.insert(key);
                 }
             }
             true

@@ -30,6 +30,7 @@ mod plans;
 mod progress;
 mod reach;
 mod reconciliation;
+mod restorable;
 mod shares;
 mod slow;
 mod starts;
@@ -114,6 +115,7 @@ enum Purpose {
     },
     /// Reads the clock of the log, by which transactional ids expire.
     TransactionClock,
+    GraceExpiry,
     ShareHeartbeat(shares::Heartbeat),
     Unwatched,
 }
@@ -133,6 +135,7 @@ pub struct Session {
     limit_usage: limit_usage::LimitUsage,
     plan: plans::PlanRun,
     growth: growth::Growth,
+    graces: restorable::Graces,
     slow: slow::SlowWatch,
     transactions: transactions::TransactionSessions,
     proposals: BTreeMap<ProposalId, Purpose>,
@@ -159,6 +162,7 @@ impl Session {
             limit_usage: limit_usage::LimitUsage::default(),
             plan: plans::PlanRun::restore(machine, now),
             growth: growth::Growth::restore(&settings, now),
+            graces: restorable::Graces::default(),
             slow: slow::SlowWatch::restore(machine.state(), now),
             transactions: transactions::TransactionSessions::restore(machine.state(), now),
             proposals: BTreeMap::new(),

@@ -114,6 +114,13 @@ impl Session {
             Call::Transaction(action) => self.transaction_call(now, machine, ticket, action, out),
             Call::PollMarkers { broker, stream } => self.transactions.markers.poll(now, ticket, broker, stream, out),
             Call::ReportMarkers(report) => self.markers_reported(now, machine, ticket, &report, out),
+            Call::FindEmptyTopics(topics) => {
+                out.push(Effect::Reply(ticket, Reply::EmptyTopics(self.empty_topics(machine.state(), &topics))));
+            }
+            Call::FollowUndeletion { fenced_group_ids } => {
+                self.follow_undeletion(now, machine.state(), &fenced_group_ids, out);
+                out.push(Effect::Reply(ticket, Reply::FollowUndeletion));
+            }
             Call::Sync(request) => self.group_call(now, machine, ticket, group::GroupCall::Sync(request), out),
             Call::Leave(request) => self.group_call(now, machine, ticket, group::GroupCall::Leave(request), out),
         }
@@ -163,6 +170,7 @@ impl Session {
             }
             Purpose::TransactionClock => self.transaction_clock_read(now, machine.state(), &outcome),
             Purpose::ShareHeartbeat(heartbeat) => out.push(self.shares.respond(now, machine, heartbeat, outcome)),
+            Purpose::GraceExpiry => self.graces_expired(now, &outcome),
             Purpose::SlowMark | Purpose::Unwatched => {}
         }
     }
@@ -179,6 +187,7 @@ impl Session {
         self.tick_plan(now, machine, out);
         self.tick_growth(now, machine, out);
         self.tick_limits(now, machine.state(), out);
+        self.tick_restorable(now, machine.state(), out);
         self.tick_transactions(now, machine, out);
         self.tick_expiry(now, machine.state(), out);
         if now >= self.next_preferred {

@@ -173,6 +173,7 @@ impl Session {
         out: &mut Vec<Effect>,
     ) {
         for marker in &report.written {
+            self.kept_marker_reported(marker, out);
             if self.transactions.markers.written(marker) {
                 self.markers_finished(now, machine, marker.producer_id, out);
             }

@@ -8,7 +8,7 @@ use thalweg_wire::messages::InspectRequest;
 
 use crate::{
     access, clients, clocks, compression, diagnosis, exposure, group_rebalance, health, history, holds, limit, link,
-    obstacles, paths, pause, placement, queues, report, reset, several, tiering,
+    obstacles, paths, pause, placement, queues, report, reset, several, tiering, undeletion,
 };
 
 /// A question whose answer has one type. The client and the broker both take that type from here.
@@ -83,6 +83,9 @@ questions! {
     Obstacles = 36 => obstacles::Obstacles,
     /// The subject is the path of a log directory. Takes a few seconds.
     Compression = 37 => compression::DirSample,
+    LogDirs = 38 => Vec<crate::log_dirs::DirReport>,
+    /// The subject is a `DirOrder`. Returns what the broker has refused, in words.
+    LogDirOrder = 39 => Vec<String>,
     /// The subject is a `ReplicaRequest`, which names its answer.
     Replicas = 40,
     /// A leader has lost the coordinators. The subject is a list of `[TOPIC_ID, PARTITION, LEADER_EPOCH]`. Returns those that the
@@ -125,6 +128,16 @@ questions! {
     RecentArrivals = 77 => BTreeMap<String, BTreeMap<i32, i64>>,
     /// The subject is a list of `history::Position`. Returns an entry for each.
     FirstRecords = 78 => Vec<history::FirstRecord>,
+    /// The subject is an `EraseOrder`.
+    Erase = 81 => crate::erasure::Erased,
+    /// Returns those that can be restored and that the caller may see, oldest first.
+    DeletedTopics = 82 => Vec<undeletion::DeletedTopic>,
+    /// The subject is the id of a deleted topic, or empty for all that the caller may see.
+    KeptLogs = 83 => undeletion::KeptLogs,
+    /// The subject is an `UndeleteOrder`.
+    Undelete = 84 => undeletion::Undeletion,
+    /// Between brokers. As `KeptLogs`, once all of them are closed. The subject is `[TOPIC_ID, INDEX_OF_THE_DELETION]`.
+    SurvivingLogs = 85 => undeletion::KeptLogs,
     /// The subject is an `AccessRequest`.
     Access = 90 => access::AccessReport,
     Caller = 91 => access::CallerReport,
@@ -155,6 +168,8 @@ questions! {
     LedQueues = 120 => Vec<queues::QueueReport>,
     /// The subject is a `RetryOrder`. Returns an entry for each of its partitions.
     RetryFailed = 121 => Vec<queues::Retried>,
+    /// The subject is a `SeekOrder`. Returns the first partition that is refused, or `null`.
+    Seek = 122 => Option<reset::RefusedOffset>,
     /// Returns the broker's share of each topic that the caller may see.
     Usage = 124 => BTreeMap<String, history::TopicUsage>,
     /// Returns the samples of the last hour.

@@ -7,7 +7,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `dir` | [`LogDir`]: opens a directory; creates, opens and removes partitions |
+//! | `dir` | [`LogDir`]: opens a directory; creates, opens, moves and removes partitions |
 //! | `log` | [`PartitionLog`]: append, flush, roll, truncation, deletion |
 //! | [`cleaner`] | compaction jobs |
 //! | [`recovery`] | recovery and salvage of one log |
@@ -39,7 +39,7 @@ mod segment;
 mod view;
 
 pub use config::LogConfig;
-pub use dir::{Disposal, FoundPartition, LogDir, LogDirConfig, Removal, is_damaged_topic_id};
+pub use dir::{Disposal, FoundPartition, KeptLog, LogDir, LogDirConfig, Removal, is_damaged_topic_id};
 pub use dir_state::identity::{CleanStop, DirIdentity};
 pub use dir_state::meta_properties::MetaProperties;
 pub use dir_state::registration::Registration;
@@ -48,6 +48,7 @@ pub use error::{AppendError, LogDirError, LogError, OpenError, ProducerError, Re
 pub use index::txn_index::AbortedTxn;
 pub use log::append::{AppendInfo, AppendOrigin};
 pub use log::arrivals::late::BatchArrivals;
+pub use log::copy::LogCopy;
 pub use log::deletion::DeletedSegment;
 pub use log::eviction::Eviction;
 pub use log::flush::{FlushOutcome, FlushTicket};

@@ -5,6 +5,7 @@ use std::ops::ControlFlow::{Break, Continue};
 use serde_json::json;
 use thalweg_inspect::clients::ClientQuery;
 use thalweg_inspect::compaction::CompactionRequest;
+use thalweg_inspect::erasure::{EraseOrder, EraseStep};
 use thalweg_inspect::holds::GroupHold;
 use thalweg_inspect::limit::LimitOrder;
 use thalweg_inspect::obstacles::RefusedRequests;
@@ -13,6 +14,7 @@ use thalweg_inspect::placement::Order;
 use thalweg_inspect::queues::RetryOrder;
 use thalweg_inspect::replicas::ReplicaRequest;
 use thalweg_inspect::report::GroupReport;
+use thalweg_inspect::undeletion::UndeleteOrder;
 use thalweg_inspect::{Question, link};
 use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
 use thalweg_model::audit::{Change, NONE, by_partition, list, shortened};
@@ -31,6 +33,11 @@ impl Guarded for InspectRequest {
         let refuse = |error_code, error_message| InspectResponse { error_code, error_message, ..Default::default() };
         let (row, resource_type, name) = match classify(self) {
             Some(Need::Permission { row, resource_type, name }) => (row, resource_type, name),
+            Some(Need::Topics { row, names }) => {
+                let access = access.to(Action::Inspect(row));
+                let denial = names.iter().find_map(|name| access.denial(ResourceType::Topic, name));
+                return whole(denial, |code| refuse(code, access.message(ResourceType::Topic)));
+            }
             Some(Need::EachItem) => return Continue(InspectResponse::default()),
             Some(Need::Broker) => return whole(access.follower_denial(), |code| refuse(code, None)),
             None => {
@@ -97,6 +104,9 @@ impl Access<'_> {
 
 /// The request as the audit log shows it, and the values that it replaces. Empty unless it changes something.
 pub(super) fn changes(image: &Image, request: &InspectRequest) -> Vec<Change> {
+    if request.kind == Question::Undelete.code() {
+        return serde_json::from_str(&request.subject).map(|order| of_undeletion(image, &order)).unwrap_or_default();
+    }
     let Some(order) = change(request) else { return Vec::new() };
     let replaced = match Question::from_code(request.kind) {
         Some(Question::Order) => serde_json::from_str(&request.subject).ok().and_then(|one| of_order(image, &one)),
@@ -126,6 +136,14 @@ fn of_order(image: &Image, order: &Order) -> Option<Vec<Change>> {
         }
         Order::End { .. } => None,
     }
+}
+
+fn of_undeletion(image: &Image, order: &UndeleteOrder) -> Vec<Change> {
+    let UndeleteOrder { topic_id, name, replaced_id, accepts_loss, dry_run } = order;
+    let former = TopicId::from_base64(topic_id).and_then(|id| image.restorable.get(&id)).map_or(NONE, |one| &one.name);
+    let replaced = replaced_id.as_deref().unwrap_or(NONE);
+    let change = format!("undelete {topic_id:.64}, replacing {replaced:.64}, accepting loss: {accepts_loss}");
+    Vec::from_iter((!dry_run).then(|| Change::from(change).before(former).after(format_args!("{name:.255}"))))
 }
 
 fn of_limit(image: &Image, order: &LimitOrder) -> Vec<Change> {
@@ -158,6 +176,12 @@ fn of_link(image: &Image, order: &link::LinkOrder) -> Option<Vec<Change>> {
 }
 
 fn change(request: &InspectRequest) -> Option<String> {
+    if request.kind == Question::Erase.code() {
+        // The steps in the bucket follow this one, and are polled.
+        let EraseOrder { step, topics } = serde_json::from_str(&request.subject).ok()?;
+        let what = [(EraseStep::DeletedFiles, "deleted topics"), (EraseStep::CompactedFiles, "compacted values")];
+        return Some(format!("purge {} of {}", what.iter().find(|(one, _)| *one == step)?.1, json!(topics)));
+    }
     let Need::Permission { row, .. } = classify(request)? else { return None };
     let question = Question::from_code(request.kind)?;
     let is_change = Row::of(Action::Inspect(row))?.is_explicit
@@ -182,6 +206,8 @@ fn change(request: &InspectRequest) -> Option<String> {
 enum Need {
     /// The handler leaves out what the caller may not read.
     EachItem,
+    /// The permission of `row` on every one of these topics.
+    Topics { row: &'static str, names: Vec<String> },
     /// It must be another broker.
     Broker,
     /// `row` is the question's name in the permission table.
@@ -202,6 +228,8 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::Order => on_cluster("order"),
         // The handler guards each subject as a request of its own.
         Question::Several => Need::EachItem,
+        // The handler guards it as an OffsetCommit.
+        Question::Seek => Need::EachItem,
         Question::Traffic => on_cluster("traffic"),
         Question::Throughput => on_cluster("traffic"),
         Question::Usage | Question::Copies | Question::RecentArrivals | Question::FirstRecords | Question::Lags => {
@@ -236,11 +264,21 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::Tiers => on("tiers", ResourceType::Topic, subject.clone()),
         Question::Limits => on_cluster("limits"),
         Question::OwnLimits => Need::EachItem,
+        // The handler of an undeletion checks both names.
+        Question::DeletedTopics | Question::KeptLogs | Question::Undelete => Need::EachItem,
         Question::ChangeLimit => on_cluster("limit-order"),
         Question::Links => on_cluster("links"),
         Question::LinkOrder => on_cluster("link-order"),
         Question::TopicLink => on("topic-link", ResourceType::Topic, subject.clone()),
         Question::LinkedSchemas => Need::EachItem,
+        Question::LogDirs => on_cluster("placement"),
+        Question::LogDirOrder => on_cluster("order"),
+        Question::Erase => match serde_json::from_str(subject).ok()? {
+            EraseOrder { step: EraseStep::DeletedFiles | EraseStep::DeletedObjects, topics } if !topics.is_empty() => {
+                Need::Topics { row: "purge", names: topics }
+            }
+            EraseOrder { .. } => on_cluster("compact"),
+        },
         Question::DeleteStray => on_cluster("delete-stray"),
         // They describe only the caller's own connection.
         Question::Caller | Question::Rights => Need::EachItem,
@@ -263,6 +301,7 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         },
         Question::LedQueues
         | Question::FollowerLease
+        | Question::SurvivingLogs
         | Question::ReadsBucket
         | Question::WantedUploads
         | Question::WantedSpace

@@ -55,7 +55,7 @@ pub(crate) async fn handle(
     let (valid, invalid): (Vec<&DeleteTopicState>, Vec<&DeleteTopicState>) = asked.iter().partition(is_valid);
     let managed = image.topic(NAME).filter(|_| offsets_topic::is_managed(&image, NAME)).map(|topic| (None, topic.id));
     let (kept, valid): (Vec<_>, Vec<_>) = valid.into_iter().partition(|topic| Some(identity(topic)) == managed);
-    let mut responses = delete(services, &valid, admin_calls::patience(request.timeout_ms)).await;
+    let mut responses = delete(services, cx, &valid, admin_calls::patience(request.timeout_ms)).await;
     for topic in kept {
         responses.push(failed(Some(NAME.to_owned()), topic.topic_id, ErrorCode::PolicyViolation, READ_ONLY.to_owned()));
     }
@@ -77,7 +77,12 @@ pub(crate) async fn handle(
     DeleteTopicsResponse { responses, ..Default::default() }
 }
 
-async fn delete(services: &Services, topics: &[&DeleteTopicState], patience: Duration) -> Vec<DeletableTopicResult> {
+async fn delete(
+    services: &Services,
+    cx: &RequestContext,
+    topics: &[&DeleteTopicState],
+    patience: Duration,
+) -> Vec<DeletableTopicResult> {
     if topics.is_empty() {
         return Vec::new();
     }
@@ -85,7 +90,8 @@ async fn delete(services: &Services, topics: &[&DeleteTopicState], patience: Dur
         name: topic.name.clone().unwrap_or_default(),
         topic_id: if topic.topic_id.is_zero() { Vec::new() } else { topic.topic_id.0.to_vec() }.into(),
     };
-    let request = v1::DeleteTopicsRequest { topics: topics.iter().map(reference).collect() };
+    let request =
+        v1::DeleteTopicsRequest { topics: topics.iter().map(reference).collect(), deleter: Some(cx.deleter()) };
     let call = services.coordinators.call_change(patience, |channel| {
         let request = request.clone();
         let mut client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);

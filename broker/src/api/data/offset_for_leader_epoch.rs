@@ -46,6 +46,18 @@ pub(crate) async fn handle(
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in &topic.partitions {
             let end = match find(services, &topic.topic, asked, arrived) {
+                // The client has read another topic of this name, so its position means nothing here (REPLICATION U7).
+                Ok(Some(partition)) if is_of_namesake(services, &partition, asked.leader_epoch) => {
+                    let start = partition.log_start_offset();
+                    Ok(Some((
+                        partition
+                            .view()
+                            .epoch_for(start)
+                            .unwrap_or(LeaderEpoch::NONE)
+                            .clamp(LeaderEpoch(0), LeaderEpoch(asked.leader_epoch)),
+                        start,
+                    )))
+                }
                 Ok(Some(partition)) => {
                     let tier_reader = TierReader::new(services, &partition, client);
                     tier_reader.wait(deadline, || tier_reader.epoch_end(LeaderEpoch(asked.leader_epoch))).await
@@ -70,6 +82,11 @@ fn find(
         services.confirmed_partition(topic, asked.partition, LeaderEpoch(asked.current_leader_epoch), arrived)?;
     let leads_in = partition.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
     Ok((LeaderEpoch(asked.leader_epoch) <= leads_in).then_some(partition))
+}
+
+fn is_of_namesake(services: &Services, partition: &Partition, epoch: i32) -> bool {
+    let restoration = services.next_image().restorations.get(&partition.topic_id).copied();
+    restoration.is_some_and(|one| (one.unused_epoch.max(0)..one.first_epoch).contains(&epoch))
 }
 
 fn respond(partition: i32, end: Result<Option<(LeaderEpoch, Offset)>, ErrorCode>) -> EpochEndOffset {

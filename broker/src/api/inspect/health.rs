@@ -7,6 +7,7 @@ use thalweg_inspect::health::{BrokerHealth, QuorumReport, Stray, VoterRack};
 use thalweg_inspect::obstacles::{Obstacles, Slowness};
 use thalweg_model::{ErrorCode, PartitionIndex, Refusal};
 use thalweg_proto::v1::SlowStage;
+use thalweg_storage::KeptLog;
 use tracing::info;
 
 use crate::api::access::Access;
@@ -116,13 +117,14 @@ pub(super) async fn on_disks<T: Send + 'static>(
     tokio::task::spawn_blocking(move || work(&dirs)).await.ok()
 }
 
-/// Leaves out offline log directories, and the damaged copies that a repair removes by itself.
+/// Leaves out offline log directories, the logs of restorable topics, and the damaged copies that a repair removes by itself.
 fn strays(dirs: &LogDirs) -> Vec<Stray> {
     let list = |path: &Path| dirs.disk().list(path).unwrap_or_default();
     let mut strays = Vec::new();
     for dir in dirs.all().iter().filter(|dir| !dir.is_offline()) {
         for entry in list(dir.path()) {
-            if entry.is_dir && entry.name.ends_with("-stray") && !entry.name.ends_with("-damaged-stray") {
+            let is_managed = entry.name.ends_with("-damaged-stray") || KeptLog::is_name(&entry.name);
+            if entry.is_dir && entry.name.ends_with("-stray") && !is_managed {
                 let size_bytes = list(&dir.path().join(&entry.name)).iter().map(|file| file.len).sum();
                 strays.push(Stray { log_dir: dir.path().display().to_string(), name: entry.name, size_bytes });
             }

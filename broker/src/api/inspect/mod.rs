@@ -9,6 +9,7 @@ mod clients;
 mod compaction;
 mod compression;
 mod diagnoses;
+mod erasure;
 mod first_records;
 mod group_rebalance;
 mod health;
@@ -16,6 +17,7 @@ mod history;
 mod holds;
 mod limits;
 mod local_retention;
+mod log_dirs;
 mod node;
 mod paths;
 mod pauses;
@@ -24,8 +26,10 @@ mod recent_arrivals;
 mod replicas;
 mod resets;
 mod schemas;
+mod seek;
 mod several;
 mod tier;
+mod undeletion;
 
 use std::collections::BTreeMap;
 
@@ -117,9 +121,15 @@ async fn answer(
             ChangePause => Box::pin(pauses::change(services, cx, &subject)).await?,
             Pause => Some(Box::pin(pauses::status(services, cx, subject)).await?),
             LastReset => Box::pin(resets::last(services, cx, subject)).await?,
+            Seek => Box::pin(seek::handle(services, cx, &subject)).await?,
+            DeletedTopics => Box::pin(undeletion::list(services, cx)).await,
+            KeptLogs => Box::pin(undeletion::kept(services, cx, &subject)).await,
+            SurvivingLogs => Box::pin(undeletion::surviving(services, &subject)).await?,
+            Undelete => Box::pin(undeletion::undelete(services, cx, &subject)).await?,
             Limits => services.limit_usage.report(services),
             OwnLimits => limits::own(services, cx),
             ChangeLimit => Box::pin(limits::change(services, &subject)).await.map(|()| true)?,
+            Erase => Box::pin(erasure::handle(services, &subject)).await?,
             Traffic => traffic(services),
             Clients => clients::report(services, cx, &serde_json::from_str(&subject).map_err(|_| INVALID)?),
             Usage => usage(services, cx),
@@ -133,6 +143,8 @@ async fn answer(
             Quorum => health::quorum(services).await,
             VoterRacks => Box::pin(health::voter_racks(services)).await?,
             BrokerHealth => health::broker(services).await,
+            LogDirs => Box::pin(log_dirs::report(services)).await,
+            LogDirOrder => Box::pin(log_dirs::carry_out(services, &subject)).await?,
             Obstacles => health::obstacles(services, cx),
             Compression => Box::pin(compression::sample(services, cx, &subject)).await,
             Identity => paths::identity(services),

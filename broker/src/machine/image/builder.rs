@@ -127,6 +127,7 @@ impl ImageBuilder {
             Kind::PlanRemoved(removed) => drop(self.image.plan.take_if(|plan| plan.id == removed.id)),
             Kind::AutomaticPlans(plans) => self.image.automatic_plans = Arc::new(plans.clone()),
             Kind::DeletedTopic(topic) => self.deleted_topic(topic),
+            Kind::Restorable(record) => self.restorable(record),
             Kind::BucketHead(head) => self.head(head.clone(), touched),
             Kind::Bucket(bucket) => self.image.bucket = *bucket,
             Kind::BucketTopic(topic) => self.bucket_topic(topic.clone()),
@@ -175,6 +176,9 @@ impl ImageBuilder {
             return;
         }
         self.forget_topic(&name, touched);
+        if let Some(restoration) = topic.restoration {
+            self.image.restorations.insert_mut(id, restoration);
+        }
         let image = TopicImage { name: name.clone(), id, internal: topic.internal, partitions: BTreeMap::new() };
         Arc::make_mut(&mut self.image.names).insert_mut(id, name.clone());
         self.image.topics.insert_mut(name, Arc::new(image));
@@ -185,7 +189,21 @@ impl ImageBuilder {
         let Some(id) = topic_id(&topic.topic_id) else { return };
         match TopicName::new(&topic.name) {
             Ok(name) if !topic.removed => self.image.deleted_topics.insert_mut(id, (name, topic.index)),
+            // A topic that was restored and deleted again has a later entry.
+            _ if self.image.deleted_topics.get(&id).is_some_and(|(_, index)| *index > topic.index) => {}
             Ok(_) | Err(_) => drop(self.image.deleted_topics.remove_mut(&id)),
+        }
+    }
+
+    fn restorable(&mut self, record: &v1::RestorableRecord) {
+        let (Some(id), Some(v1::restorable_record::Part::Topic(topic))) = (topic_id(&record.topic_id), &record.part)
+        else {
+            return;
+        };
+        if record.removed {
+            self.image.restorable.remove_mut(&id);
+        } else {
+            self.image.restorable.insert_mut(id, Arc::new(v1::RestorableTopic::clone(topic)));
         }
     }
 
@@ -219,6 +237,7 @@ impl ImageBuilder {
         let Some(topic) = self.image.topics.get(name).cloned() else { return };
         self.image.topics.remove_mut(name);
         self.spares.forget(topic.id);
+        self.image.restorations.remove_mut(&topic.id);
         Arc::make_mut(&mut self.image.names).remove_mut(&topic.id);
         for index in topic.partitions.keys() {
             if self.image.accepted_losses.contains_key(&(topic.id, *index)) {
@@ -286,7 +305,8 @@ impl ImageBuilder {
 
 /// What changed between two complete images.
 fn difference(before: &Image, after: &Image) -> Changes {
-    let gone = before.topics().filter(|topic| after.topic_by_id(topic.id).is_none());
+    // A topic may have been restored under another name.
+    let gone = before.topics().filter(|topic| after.names.get(&topic.id) != Some(&topic.name));
     let mut changes = Changes {
         removed: gone.map(|topic| (topic.name.clone(), topic.id)).collect(),
         brokers: before.brokers != after.brokers || before.slow_marks != after.slow_marks,
@@ -294,7 +314,7 @@ fn difference(before: &Image, after: &Image) -> Changes {
     };
     let is_reconfigured = before.configs != after.configs || before.features != after.features;
     for topic in after.topics() {
-        let known = before.topic_by_id(topic.id);
+        let known = before.topic_by_id(topic.id).filter(|known| known.name == topic.name);
         for (index, partition) in &topic.partitions {
             if known.and_then(|known| known.partitions.get(index)) != Some(partition)
                 || before.head(topic.id, *index) != after.head(topic.id, *index)

@@ -1,5 +1,8 @@
 //! The log directories of this broker: identity, recovery, placement.
 
+pub(crate) mod erasure;
+mod kept;
+mod placement;
 mod removal;
 
 use std::collections::hash_map::Entry;
@@ -19,6 +22,8 @@ use thalweg_world::disk::Disk;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
+use self::kept::KeptLogs;
+pub(crate) use self::kept::{Kept, Leaving};
 use self::removal::lock;
 use super::file_deleter::FileDeleter;
 use super::resources;
@@ -31,6 +36,8 @@ pub struct LogDirs {
     dirs: Vec<Arc<LogDir>>,
     /// How many partitions each directory holds, in the order of `dirs`.
     loads: Vec<AtomicUsize>,
+    /// The directories that an operator wants emptied.
+    draining: Mutex<BTreeSet<PathBuf>>,
     /// A configured directory could not be opened, so its logs are unknown.
     is_short: bool,
     deleter: FileDeleter,
@@ -40,6 +47,7 @@ pub struct LogDirs {
     metadata_index: Mutex<u64>,
     /// Deletions that a shortage refused, each with its log directory.
     undeleted: Mutex<BTreeSet<(TopicPartition, PathBuf)>>,
+    kept: KeptLogs,
     /// The logs that [`LogDirs::recover`] could not open.
     unreadable: Mutex<Vec<(Arc<LogDir>, TopicPartition, TopicId)>>,
 }
@@ -192,14 +200,23 @@ impl LogDirs {
             disk,
             dirs,
             loads,
+            draining: Mutex::default(),
             is_short,
             deleter,
             broker_epoch: AtomicI64::new(-1),
             metadata_index: Mutex::default(),
             undeleted: Mutex::default(),
+            kept: KeptLogs::default(),
             unreadable: Mutex::default(),
         };
+        for dir in dirs.all() {
+            // Any other error has taken the directory offline.
+            if let Err(OpenError::Io { path, source }) = dirs.resume(dir) {
+                return Err(LogDirError::Io { path, source });
+            }
+        }
         dirs.remove_deleted();
+        dirs.find_kept();
         Ok(dirs)
     }
 
@@ -377,14 +394,6 @@ impl LogDirs {
         }
     }
 
-    /// The directory for a new partition: the one with the fewest partitions.
-    pub fn place(&self) -> Option<Arc<LogDir>> {
-        let working = self.dirs.iter().zip(&self.loads).filter(|(dir, _)| !dir.is_offline());
-        let (dir, load) = working.min_by_key(|(_, load)| load.load(Ordering::Relaxed))?;
-        load.fetch_add(1, Ordering::Relaxed);
-        Some(Arc::clone(dir))
-    }
-
     /// In all directories.
     pub fn partition_count(&self) -> usize {
         self.loads.iter().map(|load| load.load(Ordering::Relaxed)).sum()
@@ -412,7 +421,13 @@ impl LogDirs {
         self.dirs.iter().find(|dir| dir.path() == path)
     }
 
+    /// Includes the logs of deleted topics, which are given up when space runs low.
     pub fn free_bytes(&self, path: &Path) -> Option<u64> {
+        Some(self.unused_bytes(path)?.saturating_add(self.kept_bytes(path)))
+    }
+
+    /// What can be written right now.
+    pub(crate) fn unused_bytes(&self, path: &Path) -> Option<u64> {
         self.disk.free_bytes(path).ok()
     }
 

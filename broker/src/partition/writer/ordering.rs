@@ -37,6 +37,10 @@ impl PartitionWriter {
         }
     }
 
+    pub(crate) fn set_restored(&mut self, restoration: thalweg_proto::v1::Restoration) {
+        self.log.set_restored(thalweg_model::LeaderEpoch(restoration.first_epoch));
+    }
+
     /// Fails a batch. A sequence error becomes a retriable one while the missing batch may still come.
     pub(super) fn refuse(&self, ack: Ack, error: ErrorCode, message: String) {
         let may_fill = |attempt: Attempt| {

@@ -1,6 +1,6 @@
 //! Opens and deletes logs on blocking threads, and takes the results while the reconciler waits for the feed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use super::Reconciler;
 use super::opening::open_one;
 use crate::machine::replication::log_queue::{LogQueue, RUNNING_MAX};
+use crate::partition::disk::log_dirs::Leaving;
 use crate::partition::writer::PartitionWriter;
 
 #[derive(Default)]
@@ -23,6 +24,12 @@ pub(super) struct FileWork {
     jobs: JoinSet<Ended>,
     /// The logs of `gone` that are still open.
     closing: Vec<PartitionLog>,
+    /// The same for those that are to be kept.
+    pub leaving: Vec<Leaving>,
+    /// The former topic of each log that is to be kept and has not been renamed yet.
+    pub being_kept: BTreeMap<(TopicId, PartitionIndex), TopicName>,
+    /// The openings that wait for one of those, because its topic was restored under another name.
+    awaiting_kept: Vec<TopicPartition>,
     /// To be deleted, each with its log directory.
     gone: Vec<(PathBuf, TopicPartition)>,
     /// The applied index before the first of `gone` was removed, and the same for the batch that is being deleted.
@@ -111,6 +118,12 @@ impl Reconciler {
                 self.files.queue.end(&tp);
                 continue;
             };
+            if self.files.being_kept.contains_key(&(wanted.topic_id, tp.partition)) {
+                self.files.queue.begin_deletion(tp.clone());
+                self.files.queue.repeat(tp.clone());
+                self.files.awaiting_kept.push(tp);
+                continue;
+            }
             let (found, topic_id) = (self.found.remove(&tp).unwrap_or_default(), wanted.topic_id);
             let (dirs, manager) = (Arc::clone(&self.dirs), Arc::clone(&self.manager));
             let job = spawn_blocking(move || open_one(&manager, &dirs, wanted, found).map(Box::new));
@@ -121,10 +134,11 @@ impl Reconciler {
 
     /// Closes logs at once, which frees their descriptors, and deletes them if a batch is due.
     fn start_deletion(&mut self) {
-        let files = &mut self.files;
-        if files.is_deleting {
+        if self.files.is_deleting {
             return;
         }
+        let release = if self.files.is_retry_due { self.release_kept() } else { None };
+        let (leaving, files) = (take(&mut self.files.leaving), &mut self.files);
 
         let is_large = files.gone.len() * LARGE_BATCH_DIVISOR >= self.dirs.partition_count();
         let is_due = files.queue.take_deletion_awaited() || is_large || !files.is_pausing;
@@ -133,7 +147,7 @@ impl Reconciler {
         if take(&mut files.is_retry_due) {
             batch.extend(self.dirs.undeleted());
         }
-        if logs.is_empty() && batch.is_empty() {
+        if logs.is_empty() && leaving.is_empty() && batch.is_empty() && release.is_none() {
             return;
         }
 
@@ -143,7 +157,9 @@ impl Reconciler {
         let dirs = Arc::clone(&self.dirs);
         let job = spawn_blocking(move || {
             drop(logs);
+            dirs.close_to_keep(leaving);
             dirs.delete_all(batch);
+            release.into_iter().for_each(|release| release());
         });
         files.jobs.spawn(async move {
             // Cancelled only at shutdown.
@@ -158,7 +174,10 @@ impl Reconciler {
         let mut opened = Vec::new();
         for ended in first.into_iter().chain(others) {
             match ended {
-                Ended::Opening(tp, topic_id, writer) if self.is_assigned(topic_id, tp.partition) => {
+                Ended::Opening(tp, topic_id, writer)
+                    if self.is_assigned(topic_id, tp.partition)
+                        && self.image.names.get(&topic_id) == Some(&tp.topic) =>
+                {
                     self.files.queue.end(&tp);
                     if let Some(writer) = writer {
                         opened.push(Arc::clone(writer.partition()));
@@ -169,8 +188,7 @@ impl Reconciler {
                 Ended::Opening(tp, topic_id, writer) => {
                     self.manager.partitions.forget_unopened(topic_id, tp.partition);
                     if let Some(writer) = writer {
-                        let (dir, high_watermark) =
-                            (writer.partition().dir.clone(), writer.partition().high_watermark());
+                        let (dir, high_watermark) = (writer.partition().dir(), writer.partition().high_watermark());
                         self.dirs.discount(&dir);
                         self.retire(dir, writer.into_log(ErrorCode::NotLeaderOrFollower), high_watermark, None);
                     }
@@ -180,7 +198,10 @@ impl Reconciler {
                     let oldest = self.files.refused_after.or(self.files.deleting_after.take());
                     self.files.refused_after = oldest.filter(|_| !self.dirs.undeleted().is_empty());
                     self.files.is_deleting = false;
-                    names.into_iter().for_each(|tp| self.files.queue.end_deletion(tp));
+                    let ended = BTreeSet::from_iter(names.iter().map(|tp| (&tp.topic, tp.partition)));
+                    self.files.being_kept.retain(|(_, index), topic| !ended.contains(&(&*topic, *index)));
+                    let names = names.into_iter().chain(take(&mut self.files.awaiting_kept));
+                    names.for_each(|tp| self.files.queue.end_deletion(tp));
                 }
             }
         }
@@ -201,7 +222,7 @@ impl Reconciler {
         }
     }
 
-    fn is_assigned(&self, topic_id: TopicId, index: PartitionIndex) -> bool {
+    pub(super) fn is_assigned(&self, topic_id: TopicId, index: PartitionIndex) -> bool {
         let registered = self.image.topic_by_id(topic_id).and_then(|topic| topic.partitions.get(&index));
         registered.is_some_and(|registered| registered.replicas.contains(&self.manager.node_id()))
     }

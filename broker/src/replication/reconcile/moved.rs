@@ -44,6 +44,9 @@ impl Reconciler {
         high_watermark: Offset,
         epoch: Option<LeaderEpoch>,
     ) {
+        if self.may_return(log.topic_id(), log.topic_partition()) {
+            return self.keep(path, log, high_watermark);
+        }
         let (topic_id, index) = (log.topic_id(), log.topic_partition().partition);
         // A compacted log was then rebuilt from its backup, which may have had holes.
         let has_missed_loss = self.image.head(topic_id, index).is_some_and(|head| head.is_backup)

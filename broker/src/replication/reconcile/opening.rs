@@ -135,6 +135,9 @@ fn open_or_create(dirs: &LogDirs, wanted: &Wanted, config: LogConfig) -> Result<
         }
     }
 
+    if let Some(restored) = restore(dirs, wanted, &config) {
+        return restored;
+    }
     let had_records = |dir: &&Arc<LogDir>| !dir.is_offline() && dir.flushed_offset(&wanted.tp) > Offset::ZERO;
     if let Some(dir) = dirs.all().iter().find(had_records).filter(|_| !wanted.is_new) {
         let (path, end) = (dir.path().join(wanted.tp.to_string()), dir.flushed_offset(&wanted.tp));
@@ -167,6 +170,50 @@ fn open_or_create(dirs: &LogDirs, wanted: &Wanted, config: LogConfig) -> Result<
             error!(tp = %wanted.tp, %error, "a partition cannot be made");
             Err(Unopened::Other)
         }
+    }
+}
+
+/// Opens the log that was kept at the topic's deletion. `None` if an empty one may take its place.
+fn restore(
+    dirs: &LogDirs,
+    wanted: &Wanted,
+    config: &LogConfig,
+) -> Option<Result<(Arc<LogDir>, PartitionLog), Unopened>> {
+    let failed = |error: OpenError| {
+        if error.shortage().is_some() {
+            return Unopened::Deferred;
+        }
+        error!(tp = %wanted.tp, %error, "a partition is not served: its log cannot be restored");
+        Unopened::Other
+    };
+    let (dir, kept) = match dirs.restore_kept(wanted.topic_id, &wanted.tp) {
+        Ok(found) => found?,
+        Err(error) => return Some(Err(failed(error))),
+    };
+    let damaged = |reason| Some(Err(Unopened::Damaged(dir.path().to_owned(), reason)));
+    match dir.open_partition(&wanted.tp, wanted.topic_id, config.clone()) {
+        Ok(log) => {
+            dirs.count(dir.path());
+            Some(Ok((Arc::clone(&dir), log)))
+        }
+        // Else: 1. the broker lists the log for an undeletion; 2. it gives the log up for space; 3. it is elected for that log;
+        // 4. it leads with an empty one.
+        Err(OpenError::NotFound { .. }) => {
+            let is_needed = wanted.is_counted_on && kept.log_end_offset > Offset::ZERO;
+            if !is_needed || wanted.accepted_loss.may_cover(kept.leader_epoch) {
+                return None;
+            }
+            damaged(format!(
+                "the log was removed while its topic was deleted; it had records up to {}",
+                kept.log_end_offset
+            ))
+        }
+        Err(error @ OpenError::Corrupt { .. }) => {
+            // The recovery point may be the only evidence of the damage.
+            dirs.write_checkpoints();
+            damaged(error.to_string())
+        }
+        Err(error) => Some(Err(failed(error))),
     }
 }
 

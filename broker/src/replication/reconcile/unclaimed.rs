@@ -18,7 +18,7 @@ impl Reconciler {
             let (tp, topic_id) = (found.log.topic_partition().clone(), found.log.topic_id());
             if self.is_claimed(&tp, topic_id) {
                 self.found.entry(tp).or_default().push(found);
-            } else if self.has_left(&found.dir, &tp, topic_id) {
+            } else if self.was_left_restorable(&found.dir, &tp, topic_id) || self.has_left(&found.dir, &tp, topic_id) {
                 let high_watermark = found.dir.high_watermark(&tp).unwrap_or_default();
                 self.retire(found.dir.path().to_owned(), found.log, high_watermark, None);
             } else {

@@ -91,7 +91,10 @@ impl<'a> Deletions<'a> {
 }
 
 /// Returns the number of objects that it found. It lists one partition at a time, which bounds the memory.
-async fn empty_topic(Maintenance { cluster, own }: Maintenance<'_>, id: TopicId) -> Result<usize, BucketError> {
+pub(super) async fn empty_topic(
+    Maintenance { cluster, own }: Maintenance<'_>,
+    id: TopicId,
+) -> Result<usize, BucketError> {
     let (bucket, topic, mut count) = (cluster.bucket_at(&own.url)?, topic_folder(id), 0);
     let mut folders: Vec<String> = bucket.folders(&topic).await?.iter().map(|name| format!("{topic}/{name}")).collect();
     folders.push(topic);
@@ -115,7 +118,7 @@ pub(super) async fn unknown_topics(
     let mut folders: BTreeSet<String> = names.iter().map(|name| format!("{TOPICS}/{name}")).collect_tree();
     // Topics come and go during the listing.
     for image in [before, cluster.next_image().clone()] {
-        for id in image.names.keys().chain(image.bucket_topics.keys()) {
+        for id in image.names.keys().chain(image.bucket_topics.keys()).chain(image.restorable.keys()) {
             folders.remove(&topic_folder(*id));
         }
     }
@@ -126,5 +129,5 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 const SURVEY_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 const BATCH_TOPICS: usize = 100;
-const PARALLEL_TOPICS: usize = 4;
+pub(super) const PARALLEL_TOPICS: usize = 4;
 const BATCH_OBJECTS: usize = 10_000;

@@ -9,7 +9,7 @@ use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     ConfigRecord, GroupPause, GroupReset, OffsetRecord, QuotaRecord, Record, ResetTopic, SelectedTopic, ShareKey,
-    ShareState, TopicRecord, schema_entry, streams_record,
+    ShareState, TopicRecord, restorable_record, schema_entry, streams_record,
 };
 
 use crate::registry::state::{State, id_bytes};
@@ -94,6 +94,10 @@ fn filled(mut kind: Kind) -> Option<Kind> {
         Kind::BucketHead(head) => (head.topic_id, head.end_offset) = (topic_id, 9),
         Kind::BucketTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),
         Kind::DeletedTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),
+        Kind::Restorable(record) => {
+            record.topic_id = id_bytes(TopicId([4; 16]));
+            record.part = Some(restorable_record::Part::Topic(Box::default()));
+        }
         Kind::Config(_) => return None,
         other if name(other).ends_with("Removed") => return None,
         _ => {}

@@ -198,6 +198,12 @@ table! {
         backup: File, restore: (Dropped, "a broker that missed a deletion keeps the logs as strays"),
         link: Link::Local, promotion: Promotion::Unaffected, failback: Failback::Stays,
     }
+    RestorableTopics {
+        name: "restorable topics",
+        topic_deleted: Noted, group_deleted: Stays,
+        backup: File, restore: (RolledBack, "its topics that were deleted later join them; the logs of newer ones become strays"),
+        link: Link::Local, promotion: Promotion::Unaffected, failback: Failback::Stays,
+    }
     Elections {
         name: "leaders",
         topic_deleted: Included, group_deleted: Unrelated,
@@ -273,6 +279,7 @@ impl Registry {
             Kind::SchemaHead(_) => Registry::Counters,
             Kind::BucketTopic(_) => Registry::BucketTopics,
             Kind::DeletedTopic(_) => Registry::DeletedTopics,
+            Kind::Restorable(_) => Registry::RestorableTopics,
         }
     }
 }

@@ -28,7 +28,7 @@ fn every_kind_of_state_meets_every_event_as_its_row_says() {
     let standby = standby();
     let topics = vec![v1::TopicRef { name: "t".into(), ..Default::default() }];
     let topic_names = ["\"t\"".to_owned(), format!("{:?}", id_bytes(TOPIC))];
-    let deletion = [Command::DeleteTopics(v1::DeleteTopics { topics })];
+    let deletion = [Command::DeleteTopics(v1::DeleteTopics { topics, ..Default::default() })];
     check_deletion(&standby, &deletion, &topic_names, |row| row.topic_deleted);
     let deletions = ["g", "q"].map(|id| Command::DeleteGroup(v1::DeleteGroup { group_id: id.into() }));
     check_deletion(&standby, &deletions, &["\"g\"".to_owned(), "\"q\"".to_owned()], |row| row.group_deleted);

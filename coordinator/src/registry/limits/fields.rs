@@ -4,9 +4,10 @@
 
 use thalweg_proto::v1::alter_security_request::Change;
 use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::restorable_change::Kind as RestorableKind;
 use thalweg_proto::v1::share_command::Action as ShareAction;
 use thalweg_proto::v1::transaction_command::Action;
-use thalweg_proto::v1::{GroupCommit, HeadChange, ShareKey, TopicPartitions, head_change};
+use thalweg_proto::v1::{Deleter, GroupCommit, HeadChange, ShareKey, TopicPartitions, head_change};
 
 use crate::registry::transactions::producer_of;
 
@@ -14,7 +15,16 @@ use crate::registry::transactions::producer_of;
 pub(super) fn longest(kind: &Kind) -> usize {
     match kind {
         Kind::CreateTopics(command) => most(&command.topics, |topic| [topic.name.len()]),
-        Kind::DeleteTopics(command) => most(&command.topics, |topic| [topic.name.len(), topic.topic_id.len()]),
+        Kind::DeleteTopics(command) => {
+            most(&command.topics, |topic| [topic.name.len(), topic.topic_id.len()]).max(of_deleter(&command.deleter))
+        }
+        Kind::ChangeRestorable(change) => most(&change.kind, |kind| match kind {
+            RestorableKind::Undelete(one) => {
+                [one.name.len().max(one.topic_id.len()).max(one.replaced_id.len()).max(of_deleter(&one.deleter))]
+            }
+            RestorableKind::Purge(purge) => [most(&purge.names, |name| [name.len()])],
+            RestorableKind::Expire(_) | RestorableKind::Delivered(_) => [0],
+        }),
         Kind::CreatePartitions(command) => most(&command.topics, |topic| [topic.name.len()]),
         Kind::ElectLeaders(request) => of_topics(&request.topics),
         Kind::AlterReassignments(request) => most(&request.partitions, |moved| [moved.topic.len()]),
@@ -134,6 +144,10 @@ fn of_transaction(action: &Action) -> usize {
         | Action::Expire(_) => 0,
     };
     most(producer_of(action), |producer| [producer.transactional_id.len()]).max(others)
+}
+
+fn of_deleter(deleter: &Option<Deleter>) -> usize {
+    most(deleter, |one| [one.principal.len(), one.host.len()])
 }
 
 fn of_key(key: &Option<ShareKey>) -> [usize; 1] {

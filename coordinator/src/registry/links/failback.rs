@@ -115,7 +115,7 @@ impl Change<'_> {
         }
         if rewind.deletes_topic {
             let topics = vec![TopicRef { topic_id: id_bytes(id), ..Default::default() }];
-            let deletion = command::Kind::DeleteTopics(DeleteTopics { topics });
+            let deletion = command::Kind::DeleteTopics(DeleteTopics { topics, ..Default::default() });
             self.records.extend(decide(state, self.context, &deletion, Protection::Waived).1);
             return Ok(Vec::new());
         }

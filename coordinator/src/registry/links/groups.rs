@@ -238,8 +238,8 @@ pub(super) fn consequences(state: &State, context: &Context, kind: &command::Kin
         |id: &str, mark| state.links.links_of_group(id).map(|link| group_record(link, id, mark)).collect::<Vec<_>>();
     let reset = match kind {
         _ if records.is_empty() => return Vec::new(),
-        // The offsets of added partitions are no sign that a group is used here.
-        command::Kind::CreatePartitions(_) => return Vec::new(),
+        // The offsets of added partitions or of a restored topic are no sign that a group is used here.
+        command::Kind::CreatePartitions(_) | command::Kind::ChangeRestorable(_) => return Vec::new(),
         command::Kind::DeleteGroup(deletion) => {
             let id = &deletion.group_id;
             return [marks(id, Mark::Removed), counted_deletion(state, id), noted_deletion(state, id)].concat();

@@ -57,7 +57,7 @@ pub(super) fn with_consequences(
     kind: &command::Kind,
     mut records: Vec<Record>,
 ) -> Vec<Record> {
-    if matches!(kind, command::Kind::DeleteTopics(_)) {
+    if matches!(kind, command::Kind::DeleteTopics(_) | command::Kind::ChangeRestorable(_)) {
         records.extend(topics::released_removals(state, &records));
     }
     if state.links.links().next().is_none() {

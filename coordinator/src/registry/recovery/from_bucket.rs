@@ -22,7 +22,7 @@ use super::{RecoverySource, vacancies};
 use crate::registry::protection::Protection;
 use crate::registry::starts::new_partitions::in_adopted;
 use crate::registry::state::{State, id_bytes, topic_id};
-use crate::registry::{starts, tokens, topics};
+use crate::registry::{restorable, starts, tokens, topics};
 
 /// What a listing of the bucket found, after its backup was read.
 #[derive(Clone, Debug, Default)]
@@ -85,7 +85,10 @@ impl Merged {
             added_defaults: BTreeMap::new(),
         };
         let backup_moment = (contents.backup_owner, source.time.map_or(0, |time| time.0));
-        let described = descriptions(contents, &deleted_topics(backup))?;
+        let mut described = descriptions(contents, &deleted_topics(backup))?;
+        // A restorable topic that has uploaded since the backup was undeleted.
+        described
+            .retain(|id, description| backup.restorable.topic(*id).is_none() || description.moment > backup_moment);
         // Removed brokers must keep their ids used up.
         put(&mut merged.state, Kind::NodeIds(tokens::next_ids(backup)));
         merged.take_topics(&described, backup_moment, starts::created_index(backup, source.index.saturating_add(1)));
@@ -171,6 +174,8 @@ impl Merged {
                 let topic = TopicRecord { name, topic_id, created_at_ms, created_index, ..Default::default() };
                 put(&mut self.state, Kind::Topic(topic));
                 self.adopted.insert(*id);
+                let forgotten = restorable::forget(&self.state, *id).into_iter().filter_map(|record| record.kind);
+                forgotten.for_each(|kind| put(&mut self.state, kind));
             }
             if is_newer || self.adopted.contains(id) {
                 self.take_configs(*id, newest);
@@ -257,7 +262,8 @@ pub(crate) fn deleted_topics(state: &State) -> BTreeSet<TopicId> {
         Kind::DeletedTopic(deleted) => Some(deleted.topic_id),
         _ => None,
     });
-    ids.filter_map(|id| topic_id(&id).ok()).collect_tree()
+    let is_gone = |id: &TopicId| state.topic_name(*id).is_none() && state.restorable.topic(*id).is_none();
+    ids.filter_map(|id| topic_id(&id).ok()).filter(is_gone).collect_tree()
 }
 
 /// Keeps a copy of a cluster away from the original's bucket and coordinators.

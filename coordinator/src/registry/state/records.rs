@@ -1,6 +1,7 @@
 //! The state as records, for backups and for the feed's image.
 
 use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::restorable_record::Part;
 use thalweg_proto::v1::{
     ClusterRecord, ConfigRecord, FeatureRecord, NodeIdsRecord, PlanRecord, ProducerIdsRecord, Record, RevocationRecord,
 };
@@ -47,6 +48,7 @@ impl State {
             transactions,
             security,
             deleted_topics,
+            restorable,
             tiering,
             links,
             schemas,
@@ -89,6 +91,7 @@ impl State {
             .chain(security.records())
             .chain(limits.iter().cloned().map(Kind::Limit))
             .chain(deleted_topics.records())
+            .chain(restorable.records(with_unfed))
             .chain(tiering.records())
             .chain(links.fed_records())
             .chain(links.group_records().take_while(move |_| with_unfed))
@@ -117,6 +120,7 @@ impl State {
 pub fn is_for_brokers(record: &Record) -> bool {
     match &record.kind {
         Some(Kind::GroupPause(pause)) => pause.is_fed,
+        Some(Kind::Restorable(record)) => matches!(record.part, Some(Part::Topic(_))),
         Some(
             Kind::Cluster(_)
             | Kind::Feature(_)

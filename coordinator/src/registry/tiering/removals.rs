@@ -14,23 +14,17 @@ use super::{is_available, record};
 use crate::registry::outcome::Outcome;
 use crate::registry::state::{State, id_bytes, topic_id};
 
-/// Extends the records of a DeleteTopics command at `index`. A tiered topic without heads counts too: an upload may be under way.
-pub(crate) fn remember(state: &State, index: u64, mut records: Vec<Record>) -> Vec<Record> {
+/// A tiered topic without heads counts too: an upload may be under way.
+pub(crate) fn may_have_objects(state: &State, name: &str, id: TopicId) -> bool {
+    settings::url(state).is_some() && (state.tiering.has_heads(id) || TopicSettings::of(state, name).is_enabled())
+}
+
+/// The record after which a broker deletes the topic's objects. `index` is that of its entry.
+pub(crate) fn request(state: &State, index: u64, name: &str, id: TopicId) -> Option<Record> {
     // The objects of a read-only cluster belong to another one.
-    if !is_available(state) || settings::url(state).is_none() || state.tiering.bucket.is_read_only {
-        return records;
-    }
-    let added = records.iter().filter_map(|removal| {
-        let Some(Kind::TopicRemoved(topic)) = &removal.kind else { return None };
-        let has_heads = state.tiering.has_heads(topic_id(&topic.topic_id).ok()?);
-        (has_heads || TopicSettings::of(state, &topic.name).is_enabled()).then(|| {
-            let (topic_id, name) = (topic.topic_id.clone(), topic.name.clone());
-            record(Kind::BucketTopic(BucketTopicRecord { topic_id, name, index, removed: false }))
-        })
-    });
-    let added: Vec<Record> = added.collect();
-    records.extend(added);
-    records
+    let is_own = is_available(state) && settings::url(state).is_some() && !state.tiering.bucket.is_read_only;
+    let (topic_id, name) = (id_bytes(id), name.to_owned());
+    is_own.then(|| record(Kind::BucketTopic(BucketTopicRecord { topic_id, name, index, removed: false })))
 }
 
 /// Unknown ids are skipped, so a repeat succeeds.

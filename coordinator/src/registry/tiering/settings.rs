@@ -179,6 +179,12 @@ fn check_unused(state: &State) -> Checked {
     if let Some((name, _)) = state.topics().find(|(name, _)| TopicSettings::of(state, name).is_enabled()) {
         return refuse(format!("topic '{name}' is tiered; switch {ENABLE} off first"));
     }
+    if let Some((_, topic)) = state.restorable.topics().find(|(_, topic)| topic.has_objects) {
+        let name = &topic.name;
+        return refuse(format!(
+            "the deleted topic '{name}' can still be restored; run `thalweg topic delete --purge {name}`"
+        ));
+    }
     match state.tiering.deleted_topics().next() {
         Some(topic) => refuse(format!(
             "the objects of the deleted topic '{}' may remain; try again after twice remote.delete.delay.ms",

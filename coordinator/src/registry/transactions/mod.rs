@@ -22,8 +22,8 @@ use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::transactional_id_record::Phase;
 use thalweg_proto::v1::{
     AddToTransactionRequest, AddToTransactionResponse, EndTransactionRequest, GroupCommit, InitTransactionsRequest,
-    KafkaError, Record, StageOffsetsRequest, TransactionKey, TransactionPartition, TransactionalIdRecord,
-    TransactionalIdRemoved, TransactionalProducer,
+    KafkaError, Record, StageOffsetsRequest, TransactionKey, TransactionMarker, TransactionPartition,
+    TransactionalIdRecord, TransactionalIdRemoved, TransactionalProducer,
 };
 
 use super::context::Context;
@@ -134,7 +134,9 @@ fn add(
     let stored = current(state, producer)?;
     let (mut new, mut missing) = (BTreeSet::new(), Vec::new());
     for partition in &request.partitions {
-        match partition_key(partition).filter(|key| state.partition(key.0, key.1).is_some()) {
+        // In a restored topic, the batches would otherwise join the transaction that still waits for its marker there.
+        let is_ready = |key: &PartitionKey| state.restorable.marker(key.0, stored.producer_id).is_none();
+        match partition_key(partition).filter(|key| state.partition(key.0, key.1).is_some() && is_ready(key)) {
             Some(key) if is_open(stored) && state.transactions().has_partition(stored.producer_id, key) => {}
             Some(key) if !request.verify_only => {
                 new.insert(key);
@@ -313,6 +315,18 @@ pub(crate) fn is_expired(all: &Transactions, record: &TransactionalIdRecord, now
 pub(crate) fn key_of(record: &TransactionalIdRecord) -> TransactionKey {
     let latest = record.latest.unwrap_or_default();
     TransactionKey { producer_id: latest.producer_id, number: latest.number }
+}
+
+/// Of a decided transaction, without partitions.
+pub(crate) fn marker_of(record: &TransactionalIdRecord) -> TransactionMarker {
+    let latest = record.latest.unwrap_or_default();
+    TransactionMarker {
+        producer_id: latest.producer_id,
+        producer_epoch: latest.marker_epoch,
+        transaction_number: latest.number,
+        commit: record.phase() == Phase::PrepareCommit,
+        partitions: Vec::new(),
+    }
 }
 
 pub(crate) fn partition_key(partition: &TransactionPartition) -> Option<PartitionKey> {

@@ -22,7 +22,8 @@ pub fn resolve(state: &State, open: &OpenTransaction) -> ResolvedTransaction {
     let is_added = key.is_some_and(|key| state.transactions().has_partition(open.producer_id, key));
     // Batches of an older epoch are not part of the open transaction, and they block its writes.
     let is_older = stored.is_some_and(|stored| is_open(stored) && open.producer_epoch < stored.producer_epoch);
-    if is_added && !is_older && !mutant!("txn-resolve-open") {
+    let is_kept = key.is_some_and(|key| state.restorable.marker(key.0, open.producer_id).is_some());
+    if is_kept || (is_added && !is_older && !mutant!("txn-resolve-open")) {
         return ResolvedTransaction { marker: None, transactional_id };
     }
     let mut marker = TransactionMarker {

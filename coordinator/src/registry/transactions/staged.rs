@@ -93,6 +93,18 @@ impl StagedOffsets {
         Ok(())
     }
 
+    /// The records that move the offsets of a restored topic to its new name.
+    pub(crate) fn renamed(&self, id: thalweg_model::TopicId, name: &str) -> Vec<Record> {
+        let all = self.offsets.values().flatten();
+        let moved = all.filter(|(_, staged)| staged.offset.topic_id == id.0[..] && staged.offset.topic != name);
+        let records = moved.flat_map(|(producer_id, staged)| {
+            let offset = OffsetRecord { topic: name.to_owned(), ..staged.offset.clone() };
+            let kind = Some(Staged { offset, order: staged.order }.into_record(*producer_id));
+            [staged.removal(*producer_id), Record { kind }]
+        });
+        records.collect()
+    }
+
     pub(crate) fn records(&self) -> impl Iterator<Item = Kind> {
         self.offsets.values().flatten().map(|(producer_id, staged)| Staged::clone(staged).into_record(*producer_id))
     }

@@ -52,6 +52,11 @@ impl Transactions {
         from.take_while(move |(owner, _)| *owner == producer_id).map(|(_, key)| *key)
     }
 
+    /// Of all producers, each with its producer id.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = (i64, PartitionKey)> {
+        self.partitions.iter().copied()
+    }
+
     pub(super) fn has_partition(&self, producer_id: i64, key: PartitionKey) -> bool {
         self.partitions.contains(&(producer_id, key))
     }

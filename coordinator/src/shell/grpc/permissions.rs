@@ -34,6 +34,7 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Transactions", &["WatchMarkers", "ReportMarkers", "ResolveTransactions", "DescribeTransactions", "ListTransactions"], BROKER),
     ("Replicas", &["WithdrawReplicas", "ElectReplica"], BROKER),
     ("Limits", &["Change", "Report"], BROKER),
+    ("Undeletion", &["Undelete", "Purge"], BROKER),
     ("Links", &["ChangeLink"], BROKER),
     ("Schemas", &["Follow", "ReadPosition", "Change"], BROKER | COORDINATOR),
     ("Tiering", &["CommitHeads", "ClaimBucket", "ForgetTopics", "BackupForBucket"], BROKER),

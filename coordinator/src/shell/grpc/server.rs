@@ -33,6 +33,7 @@ use thalweg_proto::v1::starts_server::StartsServer;
 use thalweg_proto::v1::streams_groups_server::StreamsGroupsServer;
 use thalweg_proto::v1::tiering_server::TieringServer;
 use thalweg_proto::v1::transactions_server::TransactionsServer;
+use thalweg_proto::v1::undeletion_server::UndeletionServer;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 use tracing::error;
@@ -78,6 +79,7 @@ pub(crate) async fn serve(
         .add_service(ShareRetentionServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(SharesServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(LimitsServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(UndeletionServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(LinksServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(SchemasServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(TieringServer::new(services.clone()).max_decoding_message_size(limit))

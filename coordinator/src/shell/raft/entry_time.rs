@@ -3,7 +3,7 @@
 use thalweg_model::Timestamp;
 use thalweg_model::clock::TimeBounds;
 use thalweg_proto::v1::command::Kind;
-use thalweg_proto::v1::{Command, transaction_command};
+use thalweg_proto::v1::{Command, restorable_change, transaction_command};
 
 /// An entry has one time, so all its commands have the same variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +28,7 @@ impl EntryTime {
             | Kind::MarkDormant(_)
             | Kind::AdmitNode(_) => true,
             Kind::Transaction(command) => matches!(command.action, Some(transaction_command::Action::Expire(_))),
+            Kind::ChangeRestorable(change) => matches!(change.kind, Some(restorable_change::Kind::Expire(_))),
             Kind::InitCluster(_)
             | Kind::VerifyHash(_)
             | Kind::RegisterBroker(_)

@@ -2,6 +2,8 @@
 
 mod damaged;
 mod journaling;
+mod kept;
+mod moves;
 mod removal;
 
 use std::io;
@@ -14,6 +16,7 @@ use thalweg_world::Shortage;
 use thalweg_world::disk::Disk;
 use tracing::warn;
 
+pub use self::kept::KeptLog;
 pub use self::removal::{Disposal, Removal};
 use crate::checkpoint::{self, CheckpointError, HIGH_WATERMARK, LOG_START, OffsetCheckpoint, RECOVERY_POINT};
 use crate::config::LogConfig;

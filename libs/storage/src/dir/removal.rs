@@ -2,7 +2,6 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
 
 use thalweg_model::TopicPartition;
 use thalweg_world::Shortage;
@@ -35,21 +34,34 @@ impl LogDir {
     ///
     /// Their logs must be dropped before. Readers that hold a slice keep it.
     pub fn remove_partitions(&self, partitions: &[TopicPartition], disposal: Disposal) -> Removal {
+        let suffix = match disposal {
+            Disposal::Delete => DELETED_DIR_SUFFIX,
+            Disposal::Stray => STRAY_DIR_SUFFIX,
+            Disposal::Damaged => DAMAGED_DIR_SUFFIX,
+        };
+        let name = |position: usize, number| aside_name(&partitions[position], self.incarnation, number, suffix);
+        if disposal != Disposal::Damaged {
+            return self.take_out(partitions, name);
+        }
+        // The recovery point may be the only evidence of the damage, so it stays as long as the log does.
         let mut renamed = Vec::new();
         let result = self.change("deleting a partition", || {
-            let mut rename = |suffix| self.rename_partitions(partitions, suffix, &mut renamed);
-            let suffix = match disposal {
-                Disposal::Delete => DELETED_DIR_SUFFIX,
-                Disposal::Stray => STRAY_DIR_SUFFIX,
-                // The recovery point may be the only evidence of the damage, so it stays as long as the log does.
-                Disposal::Damaged => return rename(DAMAGED_DIR_SUFFIX).and_then(|()| self.state.forget(partitions)),
-            };
+            self.rename_partitions(partitions, name, &mut renamed).and_then(|()| self.state.forget(partitions))
+        });
+        Removal { renamed, result }
+    }
+
+    /// `name` takes a partition's position and a number that is unique in this incarnation.
+    pub(super) fn take_out(&self, partitions: &[TopicPartition], name: impl Fn(usize, u64) -> PathBuf) -> Removal {
+        let mut renamed = Vec::new();
+        let result = self.change("deleting a partition", || {
+            let mut rename = || self.rename_partitions(partitions, &name, &mut renamed);
             // The entries go first. Else: 1. the directory is renamed; 2. the power fails; 3. the name is given to a new topic;
             // 4. the recovery point without a directory passes for lost records of that topic.
             match self.state.forget(partitions) {
-                Ok(()) => rename(suffix),
+                Ok(()) => rename(),
                 // A deletion is what ends the shortage.
-                Err(error) if Shortage::of(&error).is_some() => rename(suffix).and(Err(error)),
+                Err(error) if Shortage::of(&error).is_some() => rename().and(Err(error)),
                 Err(error) => Err(error),
             }
         });
@@ -85,16 +97,13 @@ impl LogDir {
     fn rename_partitions(
         &self,
         partitions: &[TopicPartition],
-        suffix: &str,
+        name: impl Fn(usize, u64) -> PathBuf,
         renamed: &mut Vec<(TopicPartition, PathBuf)>,
     ) -> io::Result<()> {
-        for tp in partitions {
-            let number = self.delete_count.fetch_add(1, Ordering::Relaxed);
-            let to = self.path().join(aside_name(tp, self.incarnation, number, suffix));
-            match self.state.disk.rename(&self.path().join(tp.to_string()), &to) {
-                Ok(()) => renamed.push((tp.clone(), to)),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
+        for (position, tp) in partitions.iter().enumerate() {
+            let to = self.path().join(name(position, self.next_number()));
+            if self.rename_if_there(&self.path().join(tp.to_string()), &to)? {
+                renamed.push((tp.clone(), to));
             }
         }
         self.state.disk.sync_dir(self.path())

@@ -4,6 +4,7 @@ pub(crate) mod cleaner_checkpoint;
 pub(crate) mod failure_mark;
 pub(crate) mod identity;
 pub(crate) mod meta_properties;
+pub(crate) mod move_marker;
 pub(crate) mod registration;
 pub(crate) mod space;
 
@@ -236,6 +237,14 @@ impl DirState {
             self.write_high_watermarks(&mut checkpoints)?;
         }
         if checkpoints.are_points_unsaved { self.write(&mut checkpoints) } else { Ok(()) }
+    }
+
+    /// Takes the offsets of a log that has just got this name. The next checkpoints store them.
+    pub(crate) fn take_over(&self, tp: &TopicPartition, recovery_point: Offset, log_start: Offset, high_watermark: Offset) {
+        let mut checkpoints = self.checkpoints();
+        checkpoints.recovery_points.insert(tp.clone(), recovery_point);
+        checkpoints.log_starts.insert(tp.clone(), log_start);
+        checkpoints.high_watermarks.insert(tp.clone(), high_watermark);
     }
 
     pub(crate) fn high_watermark(&self, tp: &TopicPartition) -> Option<Offset> {

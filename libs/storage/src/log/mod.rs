@@ -6,12 +6,14 @@ pub(crate) mod arrivals;
 mod checkpoint;
 mod cleaning;
 mod cleaning_status;
+pub(crate) mod copy;
 pub(crate) mod deletion;
 mod epochs;
 pub(crate) mod eviction;
 pub(crate) mod flush;
 mod flush_state;
 pub(crate) mod producer_replay;
+mod relocation;
 pub(crate) mod removal_state;
 mod roll;
 mod rollback;
@@ -21,7 +23,8 @@ mod start;
 mod truncation;
 
 use std::io;
-use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
+use std::sync::{Arc, Weak};
 
 use thalweg_model::{LeaderEpoch, MonoTime, Offset, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicPartition};
 
@@ -75,6 +78,8 @@ pub struct PartitionLog {
     eviction: Arc<EvictionState>,
     /// See [`PartitionLog::defer_removal`].
     defers_removal: bool,
+    /// Of the [`copy::LogCopy`] that is being made.
+    rewritten_from: Weak<AtomicI64>,
     report: RecoveryReport,
 }
 
@@ -156,6 +161,7 @@ impl PartitionLog {
             defers_removal: false,
             eviction: Arc::default(),
             arrivals: Arrivals::default(),
+            rewritten_from: Weak::new(),
             report,
         };
         log.load_cleaned(clean_marker).map_err(|cause| log.dir.open_error("writing checkpoints", cause))?;
@@ -225,6 +231,13 @@ impl PartitionLog {
 
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
         self.epochs.latest().map(|entry| entry.epoch)
+    }
+
+    /// Lets each producer that last wrote before `first_epoch`, in which the topic was undeleted, skip sequences once (REPLICATION U7).
+    /// To be called again whenever the replica becomes the leader.
+    pub fn set_restored(&mut self, first_epoch: LeaderEpoch) {
+        let end = self.view.epoch_end_offset(LeaderEpoch(first_epoch.0.saturating_sub(1)));
+        self.producers.restored_end = end.map_or(Offset::ZERO, |(_, end)| end);
     }
 
     /// Every producer that the log remembers, by id.

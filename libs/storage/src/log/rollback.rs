@@ -47,6 +47,7 @@ impl PartitionLog {
         }
         let mut producers = replayed.state;
         // The replay does not know which markers the high watermark has passed.
+        producers.restored_end = self.producers.restored_end;
         producers.completed.retain(|first_offset, _| self.producers.completed.contains_key(first_offset));
         self.producers = producers;
         self.needs_rollback = false;

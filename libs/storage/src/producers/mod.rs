@@ -51,6 +51,8 @@ pub struct ProducerState {
     /// The exclusive end of the latest range of offsets whose batches this replica never saw. Any producer that last
     /// wrote before it may have written in that range.
     gap_end: Offset,
+    /// Where the log ended when its deleted topic was restored. It is not stored; see [`crate::PartitionLog::set_restored`].
+    pub(crate) restored_end: Offset,
     /// The time of the last [`ProducerState::expire`].
     expired_at: Option<MonoTime>,
 }
@@ -164,13 +166,23 @@ impl ProducerState {
     /// batch.
     fn may_have_skipped(&self, producer: &Producer, batch: &ProducedBatch, expected: i32) -> bool {
         let skipped_count = i64::from(batch.base_sequence.wrapping_sub(expected) & i32::MAX);
+        if self.precedes_restoration(producer) {
+            return skipped_count < i64::from(i32::MAX / 2);
+        }
         !self.is_certain(producer)
             && producer.batches.back().is_none_or(|last| skipped_count < batch.base_offset.since(last.last_offset))
     }
 
+    /// Such a producer may have spent sequences on another topic of the same name, or on batches that timed out.
+    fn precedes_restoration(&self, producer: &Producer) -> bool {
+        producer.batches.back().map_or(producer.last_touch, |last| last.last_offset) < self.restored_end
+    }
+
     /// Whether this replica knows the producer's next sequence.
     pub fn knows_sequence(&self, id: ProducerId) -> bool {
-        self.producers.get(&id).is_some_and(|producer| self.is_certain(producer))
+        self.producers
+            .get(&id)
+            .is_some_and(|producer| self.is_certain(producer) && !self.precedes_restoration(producer))
     }
 
     /// Whether [`ProducerState::check`] may accept a batch at `sequence` although this replica has not seen the batch before it.
@@ -179,7 +191,7 @@ impl ProducerState {
             sequence == stored.first_sequence() || sequence == add_sequence(stored.last_sequence, 1)
         };
         let can_judge = |producer: &Producer| {
-            self.is_certain(producer)
+            self.knows_sequence(id)
                 || epoch < producer.epoch
                 || (epoch == producer.epoch && producer.batches.iter().any(adjoins))
         };

@@ -44,13 +44,16 @@ impl LogDirs {
         self.delete_all(vec![(path.to_owned(), tp.clone())]);
     }
 
-    /// Deletes closed logs, each given with its log directory. What a shortage refuses joins [`LogDirs::undeleted`].
+    /// Deletes closed logs, each given with its log directory, apart from those of [`LogDirs::close_to_keep`]. What a shortage refuses
+    /// joins [`LogDirs::undeleted`].
     pub(crate) fn delete_all(&self, gone: Vec<(PathBuf, TopicPartition)>) {
         let mut by_dir: BTreeMap<PathBuf, Vec<TopicPartition>> = BTreeMap::new();
         gone.into_iter().for_each(|(path, tp)| by_dir.entry(path).or_default().push(tp));
         for (path, partitions) in by_dir {
             let Some(dir) = self.at(&path) else { continue };
-            let result = self.dispose(dir, &partitions, Disposal::Delete);
+            let (others, kept) = self.keep_closed(dir, &partitions);
+            let result =
+                kept.and(if others.is_empty() { Ok(()) } else { self.dispose(dir, &others, Disposal::Delete) });
             let is_refused = result.as_ref().is_err_and(|error| error.shortage().is_some());
             if let (Err(error), false) = (result, is_refused) {
                 error!(dir = %path.display(), count = partitions.len(), %error, "partitions cannot be deleted");
@@ -107,6 +110,11 @@ impl LogDirs {
         }
     }
 
+    /// The same for the folder that a log has left.
+    pub(crate) fn remove_after_readers(&self, folder: PathBuf) {
+        self.deleter.remove(folder, READERS_LEFT);
+    }
+
     /// Frees the space of a log's deleted segments, in the background and after some time.
     pub fn remove_retired(&self, retired: Vec<PathBuf>, after: Duration) {
         retired.into_iter().for_each(|path| self.deleter.remove(path, after));
@@ -133,4 +141,4 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// The time that responses get to finish sending a deleted partition's records.
-const READERS_LEFT: Duration = Duration::from_secs(10);
+pub(super) const READERS_LEFT: Duration = Duration::from_secs(10);

@@ -63,7 +63,7 @@ impl Admin for Services {
     ) -> Result<Response<DeleteTopicsResponse>, Status> {
         let audit = self.audit(&request, "DeleteTopics");
         let answer = async move {
-            let DeleteTopicsRequest { topics } = request.into_inner();
+            let DeleteTopicsRequest { topics, deleter } = request.into_inner();
             let named = topics.clone();
             let (outcome, index) = if self.shared.keeps_topics.load(std::sync::atomic::Ordering::Relaxed) {
                 // Only the leader's file counts, as only the active controller's does in Kafka.
@@ -71,7 +71,10 @@ impl Admin for Services {
                 let message = format!("coordinator {} has delete.topic.enable=false", self.node_id);
                 (Outcome::Refused(error(ErrorCode::TopicDeletionDisabled, message)), 0)
             } else {
-                self.decided(Kind::DeleteTopics(v1::DeleteTopics { topics }), false).await?
+                let Reply::EmptyTopics(empty_topic_ids) = self.ask(Call::FindEmptyTopics(topics.clone())).await? else {
+                    return Err(mismatch("DeleteTopics"));
+                };
+                self.decided(Kind::DeleteTopics(v1::DeleteTopics { topics, deleter, empty_topic_ids }), false).await?
             };
             let topics = match outcome {
                 Outcome::DeletedTopics(topics) => topics,
@@ -376,7 +379,7 @@ impl Services {
     }
 
     /// The outcome of a command, which is either applied or only validated.
-    async fn decided(&self, kind: Kind, validate_only: bool) -> Result<(Outcome, u64), Status> {
+    pub(super) async fn decided(&self, kind: Kind, validate_only: bool) -> Result<(Outcome, u64), Status> {
         // Configurations are tried first, and that needs a current state. The other checks are quick.
         let precheck = |machine: &Machine| Some((limits::precheck(machine.state(), &kind)?, machine.feed_index()));
         let refused = match &kind {

@@ -33,6 +33,7 @@ mod starts;
 mod streams;
 mod tiering;
 mod transactions;
+mod undeletion;
 
 use std::sync::Arc;
 
