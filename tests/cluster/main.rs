@@ -1,5 +1,6 @@
 //! Clusters of real nodes: replication, joining, moves, health and recovery.
 
+mod clients;
 mod coordinator_liveness;
 mod dead_machine;
 mod defaults;
@@ -23,5 +24,6 @@ mod schema_validation;
 mod schemas;
 mod slow_broker;
 mod switches;
+mod undeletion;
 mod unreachable_leader;
 mod warnings;

@@ -287,7 +287,7 @@ impl Disk for Hanging {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        if to.to_string_lossy().ends_with("-delete") {
+        if ["-delete", "-kept-stray"].iter().any(|end| to.to_string_lossy().ends_with(end)) {
             if let Some(count) = self.folder_gate.refusals.lock().unwrap().as_mut() {
                 *count += 1;
                 return Err(io::ErrorKind::StorageFull.into());

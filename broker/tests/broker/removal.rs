@@ -40,11 +40,14 @@ async fn delete(through: &Broker, names: &[&str]) {
     assert!(Client::connect(through).await.call(5, &request).await.responses.iter().all(|one| one.error_code == 0));
 }
 
-/// The folders of a topic that do not wait for their removal: `live` or `stray`.
+/// The folders of a topic that wait neither for their removal nor for an undeletion: `live` or `stray`.
 fn folders(disk: &SimDisk, topic: &str) -> Vec<&'static str> {
     let names = disk.list(Path::new("/data")).unwrap().into_iter().map(|entry| entry.name);
-    let kept = names.filter(|name| name.starts_with(&format!("{topic}-")) && !name.ends_with("-delete"));
-    kept.map(|name| if name.ends_with("-stray") { "stray" } else { "live" }).collect()
+    let names = names.filter(|name| !name.ends_with("-delete") && !thalweg_storage::KeptLog::is_name(name));
+    names
+        .filter(|name| name.starts_with(&format!("{topic}-")))
+        .map(|name| if name.ends_with("-stray") { "stray" } else { "live" })
+        .collect()
 }
 
 fn stored_index(disk: &SimDisk) -> u64 {

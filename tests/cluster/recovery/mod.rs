@@ -89,6 +89,8 @@ fn a_restore_keeps_what_is_newer_than_the_backup_and_repeats_no_number() {
     // Node 4 is a broker that the backup does not know, and that keeps running throughout.
     nodes.start(4);
     nodes.until("broker 4", |_| cli.run("partition move moved:0 --to 4").code == 0);
+    cli.ok("topic add-partitions deleted --to 2");
+    cli.ok("topic produce deleted -p 1 --value late");
     cli.ok("topic delete deleted recreated");
     cli.ok("topic create newer recreated -r 3");
     cli.ok("topic add-partitions t --to 2");
@@ -136,6 +138,8 @@ fn a_restore_keeps_what_is_newer_than_the_backup_and_repeats_no_number() {
     assert_eq!(nodes.partition("moved")["replicas"], json!([4]));
     assert!(cli.json("topic describe moved").to_string().contains("7777777777"));
     assert_eq!(cli.run("topic describe deleted").code, 3);
+    cli.ok("topic undelete deleted --accept-data-loss --yes");
+    nodes.until("the restored records", |_| cli.run("topic consume deleted -e").out == "late\n");
     let after = nodes.counters();
     assert!(before.iter().zip(after).all(|(before, after)| after > *before), "{before:?}, then {after:?}");
 }

@@ -41,6 +41,8 @@ fn memory_levels_off() {
     nodes.until_within("after 6,000 groups", first, GROUP_HISTORY_KIB);
 
     churn::topics_without_logs(&mut nodes.cluster, 30_000);
+    // The brokers keep the logs of this many deleted topics.
+    nodes.repeat(churn::topic, 1_000);
     (0..2).for_each(|_| nodes.round());
     let full = nodes.level("with full histories");
 

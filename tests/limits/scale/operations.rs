@@ -142,7 +142,9 @@ fn move_to_last_two(conn: &mut Conn, size: i32) {
 fn log_count(cluster: &Cluster, broker: usize) -> i32 {
     let entries = fs::read_dir(cluster.log_dir(broker)).unwrap().flatten();
     let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    names.filter(|name| name.starts_with(TOPIC) && !name.ends_with("-delete")).count() as i32
+    names
+        .filter(|name| name.starts_with(TOPIC) && !["-delete", "-kept-stray"].iter().any(|end| name.ends_with(end)))
+        .count() as i32
 }
 
 /// An operation on all partitions takes minutes.

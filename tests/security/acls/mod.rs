@@ -21,6 +21,7 @@ macro_rules! request {
 }
 
 mod audit;
+mod clients;
 mod consumers;
 mod dead_letters;
 mod outbound;
@@ -28,6 +29,7 @@ mod server;
 mod several;
 mod streams;
 mod table;
+mod undeletion;
 
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::*;

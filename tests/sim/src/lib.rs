@@ -46,6 +46,7 @@ pub mod shares;
 pub mod starts;
 pub mod tiering;
 pub mod transactions;
+pub mod undeletion;
 mod untimely;
 mod well;
 pub mod world;

@@ -335,7 +335,8 @@ impl World {
 
     fn delete_topic(&mut self) -> bool {
         let topic = v1::TopicRef { name: TOPIC.to_owned(), ..v1::TopicRef::default() };
-        let is_asked = self.ask_coordinator(Kind::DeleteTopics(v1::DeleteTopics { topics: vec![topic] }));
+        let is_asked =
+            self.ask_coordinator(Kind::DeleteTopics(v1::DeleteTopics { topics: vec![topic], ..Default::default() }));
         if is_asked {
             self.trace(|_| "FAULT the topic is deleted".to_owned());
             self.coordinator.is_topic_wanted = false;

@@ -9,7 +9,7 @@ use crate::checker::Violation;
 use crate::world::{Counts, World};
 use crate::{
     assignment, clocks, compaction, handover, links, liveness, outage, producers, rejoin, retention, schemas, shares,
-    starts, tiering, transactions,
+    starts, tiering, transactions, undeletion,
 };
 
 /// One part of a seed. The parts are independent of each other.
@@ -33,6 +33,7 @@ pub enum Scenario {
     Rejoin,
     Pauses,
     Starts,
+    Undeletion,
 }
 
 /// A seed that broke a rule.
@@ -141,6 +142,7 @@ fn run_scenarios(seed: u64, only: Option<Scenario>, world: &mut World) -> Result
         Scenario::Streams => assignment::streams::run(seed, world.story.as_mut()).map(drop),
         Scenario::Tiering => tiering::run(seed, world.story.as_mut()).map(drop),
         Scenario::Transactions => transactions::run(seed, world.story.as_mut()).map(drop),
+        Scenario::Undeletion => undeletion::run(seed, world.story.as_mut()).map(drop),
     })
 }
 

@@ -3,9 +3,9 @@
 use self::Detector::{Script, SecondRule, Seed};
 use crate::run::Scenario::{
     self, Assignment, Clocks, Compaction, Handover, Links, Liveness, Outage, Pauses, Producers, Rejoin, Replication,
-    Retention, Schemas, Shares, Starts, Streams, Tiering, Transactions,
+    Retention, Schemas, Shares, Starts, Streams, Tiering, Transactions, Undeletion,
 };
-use crate::scripts::{cleaner, cluster, handover, journal, producers, registry, replica};
+use crate::scripts::{cleaner, cluster, handover, journal, moves, producers, registry, replica};
 
 /// One or two deleted rules.
 #[derive(Clone, Copy, Debug)]
@@ -126,6 +126,16 @@ pub const ZOO: &[Mutant] = &[
         &["journal-marker-removal"],
         "a truncation cancels the segment's journal entries (J2)",
         Script(journal::replay_does_not_restore_a_truncated_record),
+    ),
+    one(
+        &["move-recopies"],
+        "a move copies truncated and compacted segments again (M1)",
+        Script(moves::copy_follows_every_change_of_its_log),
+    ),
+    one(
+        &["move-marker"],
+        "a copy counts only once its source is seen without the log (M3)",
+        Script(moves::interrupted_switch_leaves_one_whole_log),
     ),
     one(&["recovery-sync"], "what recovery keeps is synced (G5)", Seed(Replication)).breaks(&[2]),
     one(
@@ -389,6 +399,15 @@ pub const ZOO: &[Mutant] = &[
     one(&["start-while-stopped"], "a stopped group gets a start in a new partition (Q13)", Seed(Starts)).breaks(&[60]),
     one(&["start-in-matched-topic"], "a pattern's new topic starts at 0 (Q13)", Seed(Starts)).breaks(&[60]),
     one(&["positions-stay"], "committed positions do not expire by default (Q4)", Seed(Starts)).breaks(&[60]),
+    one(&["undelete-elects-from-logs"], "the surviving logs elect, not the stored ISR (U3)", Seed(Undeletion))
+        .breaks(&[61]),
+    one(
+        &["undelete-continues-complete-log"],
+        "a stale log of a later epoch is not chosen (U3)",
+        Script(registry::undeletion_passes_over_a_stale_log_of_a_later_epoch),
+    ),
+    one(&["undelete-fences-members"], "the readers of a replaced topic join again (U6)", Seed(Undeletion))
+        .breaks(&[62]),
     one(&["txn-verify"], "the coordinator confirms only added partitions (T1)", Seed(Transactions)),
     one(&["txn_no_verify"], "a leader asks before it opens a transaction (T1)", Seed(Transactions)),
     one(

@@ -110,6 +110,7 @@ fn a_topic_deleted_while_its_replicas_are_down_leaves_no_objects_and_its_name_ca
         ],
     );
     let cli = cluster.cli();
+    cli.ok("cluster config set delete.topic.grace.ms 0");
     cli.ok("broker cordon 2");
     assert_eq!(create_replicated_topic(&mut cluster.conn(), "t", 1, 1, &[]).error_code, 0);
     cli.ok("broker uncordon 2");

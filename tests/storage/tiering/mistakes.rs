@@ -200,6 +200,7 @@ fn an_old_copy_of_the_data_directory_is_fenced() {
     let snapshot = Node::try_start_in(&site.path("snapshot"), QUICK).unwrap();
     let cli = Cli::at(snapshot.addr());
     await_health(&cli, "older copy of its data directories");
+    cli.ok("cluster config set delete.topic.grace.ms 0");
     cli.ok("topic delete t");
     await_health(&cli, "may not change the bucket");
     site.cli.ok_with("topic produce t", b"c\n");

@@ -20,5 +20,6 @@ mod retention_groups;
 mod salvage;
 mod space;
 mod transactions;
+mod undeletion;
 mod uploads;
 mod wrong_settings;

@@ -190,7 +190,7 @@ fn offsets_are_deleted_with_their_topic_and_the_group_stays() {
     let one = leader.stable_one();
     assert_eq!(leader.commit(&one), 0);
     let topic = TopicRef { name: "t".into(), ..TopicRef::default() };
-    leader.apply(&command(command::Kind::DeleteTopics(DeleteTopics { topics: vec![topic] })));
+    leader.apply(&command(command::Kind::DeleteTopics(DeleteTopics { topics: vec![topic], ..Default::default() })));
     assert_eq!(leader.offset(0), None);
     assert_eq!(leader.heartbeat(&one), 0);
     assert_eq!(leader.commit(&one), 3);

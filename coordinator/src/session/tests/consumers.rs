@@ -56,7 +56,7 @@ impl Leader {
 
     pub(super) fn delete_u(&mut self) {
         let topics = vec![TopicRef { name: "u".into(), ..TopicRef::default() }];
-        self.apply(&command(Kind::DeleteTopics(DeleteTopics { topics })));
+        self.apply(&command(Kind::DeleteTopics(DeleteTopics { topics, ..Default::default() })));
     }
 
     pub(super) fn send_heartbeat(&mut self, heartbeat: ConsumerHeartbeat) -> ConsumerHeartbeatResult {

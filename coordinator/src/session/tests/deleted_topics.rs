@@ -16,7 +16,7 @@ fn the_bounds_and_commits_of_deleted_topics_do_not_pile_up() {
         leader.apply(&command(Kind::CreateTopics(CreateTopics { topics: vec![topic], partitions_max: 9 })));
         used.push((name.clone(), report_and_commit(&mut leader, &name)));
         let topics = vec![TopicRef { name, ..TopicRef::default() }];
-        leader.apply(&command(Kind::DeleteTopics(DeleteTopics { topics })));
+        leader.apply(&command(Kind::DeleteTopics(DeleteTopics { topics, ..Default::default() })));
     }
 
     let session = &leader.session;

@@ -102,7 +102,9 @@ fn one_broker_turns_the_deletion_of_topics_off_until_all_turn_it_on() {
     for (id, file, expected) in [(2, off, 73), (2, "", 73), (2, on, 73), (1, on, 0)] {
         start(&mut cluster, id, file);
         let topics = vec![TopicRef { name: "t".into(), ..TopicRef::default() }];
-        let (Outcome::DeletedTopics(deleted), _) = cluster.apply(Kind::DeleteTopics(DeleteTopics { topics })) else {
+        let (Outcome::DeletedTopics(deleted), _) =
+            cluster.apply(Kind::DeleteTopics(DeleteTopics { topics, ..Default::default() }))
+        else {
             panic!()
         };
         assert_eq!(code_and_message(deleted[0].error.clone()).0, expected, "broker {id} with '{file}'");

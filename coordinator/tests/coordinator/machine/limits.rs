@@ -76,7 +76,7 @@ fn partitions_count_once_over_all_prefixes_and_within_one_request() {
     assert_eq!(cluster.create_one(topic("a.1", 1, 1)).0, 36, "an existing topic is reported as such");
 
     let topics = vec![TopicRef { name: "a.x.old".into(), ..Default::default() }];
-    cluster.apply(Kind::DeleteTopics(DeleteTopics { topics }));
+    cluster.apply(Kind::DeleteTopics(DeleteTopics { topics, ..Default::default() }));
     cluster.set_limit(limit("wider", &["a"], 14));
     assert!(cluster.create_one(topic("a.2", 2, 1)).1.contains("limit 'wider'"));
     cluster.set_limit(LimitRecord::removal("wider"));

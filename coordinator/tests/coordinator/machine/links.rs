@@ -136,6 +136,8 @@ impl Cluster {
 
     fn delete_linked(&mut self) {
         self.apply(Kind::DeleteTopics(DeleteTopics {
+            deleter: None,
+            empty_topic_ids: Vec::new(),
             topics: vec![TopicRef { name: "t".into(), ..Default::default() }],
         }));
     }

@@ -13,6 +13,7 @@ mod resets;
 mod retention_groups;
 mod starts;
 mod tiering;
+mod undeletion;
 
 use thalweg_coordinator::registry::context::{Context, Seed};
 use thalweg_coordinator::registry::features::command;
@@ -308,7 +309,8 @@ fn a_topic_created_below_min_isr_is_led_by_any_replica_that_returns() {
 fn below_level_12_a_deleted_topic_leaves_no_id() {
     let mut cluster = Cluster::at_level(11, 1);
     cluster.create_one(configured("t", 1, &[]));
-    let delete = DeleteTopics { topics: vec![TopicRef { name: "t".into(), ..TopicRef::default() }] };
+    let delete =
+        DeleteTopics { topics: vec![TopicRef { name: "t".into(), ..TopicRef::default() }], ..Default::default() };
     assert!(matches!(&cluster.apply(Kind::DeleteTopics(delete)).1[..], [Record::TopicRemoved(_)]));
 }
 
@@ -318,7 +320,8 @@ fn deleting_a_topic_takes_its_partitions_configuration_and_offsets_along() {
     cluster.create_one(configured("t", 1, &[("retention.ms", "5")]));
     cluster.commit("g", 4);
     let before = cluster.state().topic("t").unwrap().id;
-    let delete = DeleteTopics { topics: vec![TopicRef { name: "t".into(), ..TopicRef::default() }] };
+    let delete =
+        DeleteTopics { topics: vec![TopicRef { name: "t".into(), ..TopicRef::default() }], ..Default::default() };
     let (_, records) = cluster.apply(Kind::DeleteTopics(delete.clone()));
     assert!(matches!(
         &records[..],
@@ -326,6 +329,8 @@ fn deleting_a_topic_takes_its_partitions_configuration_and_offsets_along() {
             Record::OffsetRemoved(_),
             Record::Config(ConfigRecord { value: None, .. }),
             Record::TopicRemoved(_),
+            Record::Restorable(_),
+            Record::Restorable(_),
             Record::DeletedTopic(_)
         ]
     ));
@@ -353,7 +358,9 @@ fn topics_are_deleted_by_id_and_each_once() {
         by_id.clone(),
         by_id,
     ];
-    let (Outcome::DeletedTopics(deleted), _) = cluster.apply(Kind::DeleteTopics(DeleteTopics { topics })) else {
+    let (Outcome::DeletedTopics(deleted), _) =
+        cluster.apply(Kind::DeleteTopics(DeleteTopics { topics, ..Default::default() }))
+    else {
         panic!()
     };
     let codes: Vec<i32> = deleted.iter().map(|topic| code_and_message(topic.error.clone()).0).collect();
@@ -380,7 +387,7 @@ fn kafkas_topic_rules_begin_at_level_9() {
         let topic_id = bytes::Bytes::copy_from_slice(&cluster.state().topic("t").unwrap().id.0);
         let topics =
             vec![TopicRef { topic_id, ..TopicRef::default() }, TopicRef { name: "t".into(), ..TopicRef::default() }];
-        cluster.apply(Kind::DeleteTopics(DeleteTopics { topics }));
+        cluster.apply(Kind::DeleteTopics(DeleteTopics { topics, ..Default::default() }));
         assert_eq!(cluster.state().topic("t").is_some(), is_kept);
     }
 }

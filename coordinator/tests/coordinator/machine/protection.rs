@@ -36,7 +36,7 @@ fn assert_codes(cluster: &mut Cluster, steps: &[(&str, i32)]) {
 }
 
 fn delete(cluster: &mut Cluster, topic: TopicRef) -> i32 {
-    let (outcome, _) = cluster.apply(Kind::DeleteTopics(DeleteTopics { topics: vec![topic] }));
+    let (outcome, _) = cluster.apply(Kind::DeleteTopics(DeleteTopics { topics: vec![topic], ..Default::default() }));
     let Outcome::DeletedTopics(mut deleted) = outcome else { panic!("{outcome:?}") };
     code_and_message(deleted.remove(0).error).0
 }

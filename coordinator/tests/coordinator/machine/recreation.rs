@@ -12,7 +12,7 @@ impl Cluster {
 
     fn recreate(&mut self, name: &str, partitions: i32) {
         let topics = vec![TopicRef { name: name.into(), ..TopicRef::default() }];
-        self.apply(Kind::DeleteTopics(DeleteTopics { topics }));
+        self.apply(Kind::DeleteTopics(DeleteTopics { topics, ..Default::default() }));
         assert_eq!(self.create_one(topic(name, partitions, 1)).0, 0);
     }
 

@@ -80,7 +80,7 @@ impl Cluster {
 
     fn delete(&mut self, name: &str) {
         let topics = vec![TopicRef { name: name.into(), ..Default::default() }];
-        self.apply(Kind::DeleteTopics(DeleteTopics { topics }));
+        self.apply(Kind::DeleteTopics(DeleteTopics { topics, ..Default::default() }));
     }
 
     fn stored(&self) -> impl Iterator<Item = Record> {
@@ -312,7 +312,10 @@ fn a_deleted_topic_is_remembered_if_it_may_have_objects() {
     let mut expected = Vec::new();
     for name in ["t", "inherits", "plain"] {
         let topic_id = cluster.topic_id(name);
+        let before = cluster.pending_deletions();
         cluster.delete(name);
+        assert_eq!(cluster.pending_deletions(), before, "the objects stay while the topic can be restored");
+        cluster.change_restorable(restorable_change::Kind::Purge(PurgeTopics { names: vec![name.into()] }));
         expected.push(BucketTopicRecord { topic_id, name: name.into(), index: cluster.index, removed: false });
     }
     expected.pop();
@@ -427,6 +430,8 @@ fn the_url_stays_while_objects_may_remain() {
         refused(cluster.alter_one(removal.clone()), "'t' may have objects");
         let topic_ids = vec![cluster.topic_id("t")];
         cluster.delete("t");
+        refused(cluster.alter_one(removal.clone()), "'t' can still be restored");
+        cluster.change_restorable(restorable_change::Kind::Purge(PurgeTopics { names: vec!["t".into()] }));
         refused(cluster.alter_one(removal.clone()), "deleted topic 't'");
         cluster.apply(Kind::ForgetTopics(EmptiedTopics { topic_ids }));
         cluster.set_defaults(&[(BUCKET_URL_KEY, "file:///moved")]).unwrap();

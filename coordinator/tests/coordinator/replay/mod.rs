@@ -13,6 +13,7 @@ mod schemas;
 mod standby;
 mod streams;
 mod tiering;
+mod undeletion;
 
 use std::collections::BTreeMap;
 
@@ -120,7 +121,7 @@ fn topics() -> impl Strategy<Value = Kind> {
         3 => prop::collection::vec(topic, 1..3)
             .prop_map(|topics| Kind::CreateTopics(CreateTopics { topics, partitions_max: 3 })),
         1 => name().prop_map(|name| {
-            Kind::DeleteTopics(DeleteTopics { topics: vec![TopicRef { name, ..TopicRef::default() }] })
+            Kind::DeleteTopics(DeleteTopics { topics: vec![TopicRef { name, ..TopicRef::default() }], ..Default::default() })
         }),
         1 => (name(), 0..5i32).prop_map(|(name, partitions)| {
             let topics = vec![GrowTopic { name, partitions, assignments: vec![] }];
@@ -592,6 +593,7 @@ fn with_current_epochs(state: &State, kind: Kind) -> Kind {
             Kind::AlterIsr(command)
         }
         Kind::ReportDrained(_) => drained_report(state),
+        Kind::ChangeRestorable(_) => undeletion::aim(state, kind),
         Kind::Share(mut command) => {
             command.action.iter_mut().for_each(|action| aim_share(state, action));
             Kind::Share(command)
@@ -625,7 +627,7 @@ proptest! {
     /// store holds, one from a copy of all records; outcomes, states and rolling hashes are equal at every entry.
     #[test]
     fn three_nodes_with_different_pasts_agree(
-        entries in prop::collection::vec((prop::collection::vec(prop_oneof![12 => kind(), 1 => schemas::commands()], 1..4), any::<(u64, u64)>()), 1..100),
+        entries in prop::collection::vec((prop::collection::vec(prop_oneof![24 => kind(), 2 => schemas::commands(), 1 => undeletion::commands()], 1..4), any::<(u64, u64)>()), 1..100),
     ) {
         let mut nodes = [Machine::default(), Machine::default(), Machine::default()];
         let mut held = BTreeMap::new();
@@ -742,7 +744,8 @@ fn record_commands() {
     let mut machine = Machine::default();
     let mut bytes = Vec::new();
     let mut batches = Vec::new();
-    for i in 0..DEFAULTS_AT + defaults::STEP_COUNT {
+    const UNDELETION_AT: u64 = DEFAULTS_AT + defaults::STEP_COUNT;
+    for i in 0..UNDELETION_AT + undeletion::STEP_COUNT {
         // Schemas depend on no other registry.
         let commands = if i < 2_000 { kind().boxed() } else { schemas::commands().boxed() };
         let kind = commands.new_tree(&mut runner).unwrap().current();
@@ -750,6 +753,7 @@ fn record_commands() {
             0 => features::founding_at([5; 16], features::LEVEL - 1),
             RAISED_AT => raise(machine.state()),
             _ if i + 1 == RAISED_AT => defaults::set_min_isr(Some("1")),
+            UNDELETION_AT.. => undeletion::command_at(machine.state(), i - UNDELETION_AT),
             DEFAULTS_AT.. => defaults::command_at(machine.state(), i - DEFAULTS_AT),
             LIMITS_AT.. => limits::command_at(i - LIMITS_AT),
             PROTECTION_AT.. => protection::command_at(i - PROTECTION_AT),

@@ -28,7 +28,10 @@ pub(super) fn command_at(step: u64) -> Kind {
         5 => alter(2, &[("remote.log.delete.on.disable", "true")]),
         6 => alter(2, &[(KEY, "false"), ("segment.ms", "5")]),
         8 => alter(2, &[(KEY, "false")]),
-        _ => Kind::DeleteTopics(DeleteTopics { topics: vec![TopicRef { name, ..TopicRef::default() }] }),
+        _ => Kind::DeleteTopics(DeleteTopics {
+            topics: vec![TopicRef { name, ..TopicRef::default() }],
+            ..Default::default()
+        }),
     }
 }
 

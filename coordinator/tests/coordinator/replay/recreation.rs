@@ -46,7 +46,10 @@ pub(super) fn command_at(state: &State, step: u64) -> Kind {
             Kind::CreatePartitions(CreatePartitions { topics, partitions_max: 2 })
         }
         7 => Kind::FenceBroker(FenceBroker { broker_id, broker_epoch }),
-        _ => Kind::DeleteTopics(DeleteTopics { topics: vec![TopicRef { name, ..TopicRef::default() }] }),
+        _ => Kind::DeleteTopics(DeleteTopics {
+            topics: vec![TopicRef { name, ..TopicRef::default() }],
+            ..Default::default()
+        }),
     }
 }
 

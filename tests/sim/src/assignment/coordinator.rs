@@ -116,7 +116,7 @@ impl Coordinator {
 
     pub(super) fn delete(&mut self, slot: usize) {
         let topics = vec![v1::TopicRef { name: TOPICS[slot].into(), ..Default::default() }];
-        self.apply(&command(Kind::DeleteTopics(v1::DeleteTopics { topics })));
+        self.apply(&command(Kind::DeleteTopics(v1::DeleteTopics { topics, ..Default::default() })));
     }
 
     pub(super) fn grow(&mut self, topic: usize) {

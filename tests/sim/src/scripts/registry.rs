@@ -50,6 +50,25 @@ pub(crate) fn fenced_broker_does_not_join() {
     assert_eq!(cluster.isr(), [1, 2]);
 }
 
+/// Broker 3 wrote in epoch 1 and failed. The records of epoch 0 were committed afterwards.
+pub(crate) fn undeletion_passes_over_a_stale_log_of_a_later_epoch() {
+    let mut cluster = Cluster::new();
+    cluster.fence(3);
+    cluster.unfence(3);
+    let (topic_id, index) = (cluster.topic_id().0.to_vec().into(), cluster.0.progress().next_index);
+    let topics = vec![v1::TopicRef { name: TOPIC.to_owned(), ..Default::default() }];
+    cluster.apply(Kind::DeleteTopics(v1::DeleteTopics { topics, ..Default::default() }));
+
+    let brokers = Vec::from_iter([(2, 0), (3, 1)].map(|(broker_id, leader_epoch)| {
+        let logs = vec![v1::HeldLog { leader_epoch, log_end_offset: 5, is_whole: true, ..Default::default() }];
+        v1::HeldLogs { broker_id, broker_epoch: cluster.broker(broker_id).epoch, logs }
+    }));
+    let command = v1::UndeleteTopic { topic_id, index, name: TOPIC.to_owned(), brokers, ..Default::default() };
+    let kind = Some(v1::restorable_change::Kind::Undelete(Box::new(command)));
+    cluster.apply(Kind::ChangeRestorable(v1::RestorableChange { kind }));
+    assert_eq!(cluster.isr(), [2]);
+}
+
 pub(crate) fn late_registration_of_a_replaced_disk_is_refused() {
     let mut cluster = Cluster::new();
     cluster.fence(3);

@@ -4,7 +4,7 @@
 //! where its successor would begin.
 
 mod group;
-mod registry;
+pub(crate) mod registry;
 
 use std::collections::BTreeMap;
 
@@ -128,7 +128,7 @@ impl Scenario {
 
     fn delete(&mut self, name: &str) -> String {
         let topics = vec![v1::TopicRef { name: name.into(), ..Default::default() }];
-        self.registry.apply(Kind::DeleteTopics(v1::DeleteTopics { topics }));
+        self.registry.apply(Kind::DeleteTopics(v1::DeleteTopics { topics, ..Default::default() }));
         self.logs.ends.retain(|tp, _| tp.name != name);
         for group in &mut self.groups {
             group.owed.retain(|tp, _| tp.name != name);

@@ -11,14 +11,14 @@ use thalweg_model::{MonoTime, Timestamp};
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{self, Command};
 
-pub(super) struct Registry {
+pub(crate) struct Registry {
     machine: Machine,
     now: Timestamp,
 }
 
 impl Registry {
     /// With one broker.
-    pub(super) fn new() -> Registry {
+    pub(crate) fn new() -> Registry {
         let mut registry = Registry { machine: Machine::default(), now: Timestamp(1_800_000_000_000) };
         registry.apply(features::founding_command([9; 16]));
         let request = Some(v1::RegisterBrokerRequest {
@@ -37,20 +37,24 @@ impl Registry {
         registry
     }
 
-    pub(super) fn state(&self) -> &State {
+    pub(crate) fn state(&self) -> &State {
         self.machine.state()
     }
 
     /// # Panics
     /// The registry refuses the command.
-    pub(super) fn apply(&mut self, kind: Kind) -> Outcome {
-        let outcome = self.execute(&features::command(kind));
+    pub(crate) fn apply(&mut self, kind: Kind) -> Outcome {
+        let outcome = self.attempt(kind);
         assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
         outcome
     }
 
+    pub(crate) fn attempt(&mut self, kind: Kind) -> Outcome {
+        self.execute(&features::command(kind))
+    }
+
     /// Rebuilds the state from its records, as a snapshot and a backup do.
-    pub(super) fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         let mut state = State::default();
         for record in self.state().all_records() {
             state.replay_record(&record).expect("a well-formed record");
@@ -59,7 +63,7 @@ impl Registry {
     }
 
     /// Then a new leader runs one round of the expiry, with the default retention.
-    pub(super) fn pass_days(&mut self, count: i64) {
+    pub(crate) fn pass_days(&mut self, count: i64) {
         self.now.0 += count * DAY_MS;
         let settings = CoordinatorSettings { offsets_retention_check_interval_ms: 1, ..CoordinatorSettings::default() };
         let (mut session, mut effects) = (Session::restore(settings, &self.machine, MonoTime::ZERO), Vec::new());

@@ -18,6 +18,7 @@ mod starts;
 mod streams;
 mod tiering;
 mod transactions;
+mod undeletion;
 
 fn seed_count(default: u64) -> u64 {
     std::env::var("THALWEG_SIM_SEEDS").map_or(default, |count| count.parse().expect("a number of seeds"))

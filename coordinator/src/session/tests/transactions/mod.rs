@@ -3,6 +3,7 @@
 mod markers;
 mod offsets;
 mod producers;
+mod undeletion;
 
 use thalweg_model::NodeId;
 use thalweg_proto::v1::transaction_command::Action;
@@ -109,7 +110,7 @@ impl Leader {
 
     fn delete_topic(&mut self) {
         let topics = vec![TopicRef { name: "t".into(), ..TopicRef::default() }];
-        self.apply(&command(command::Kind::DeleteTopics(DeleteTopics { topics })));
+        self.apply(&command(command::Kind::DeleteTopics(DeleteTopics { topics, ..Default::default() })));
     }
 
     fn recreate_topic(&mut self, partitions: i32) {
