@@ -47,6 +47,8 @@ pub(super) struct Window {
     /// Where the present rise of the lag began, and its highest point.
     low: Sample,
     high: Sample,
+    /// The highest lag since `older`, also while the group is not behind.
+    peak: Sample,
     /// The longest time between two highs of this rise. Batch writes raise the lag only now and then.
     high_gap_ms: i64,
     rewinds: Rewinds,
@@ -220,7 +222,7 @@ impl Progress {
 
 impl Window {
     fn new(sample: Sample, delay_ms: i64) -> Window {
-        let [older, newer, last, low, high] = [sample; 5];
+        let [older, newer, last, low, high, peak] = [sample; 6];
         let backlog_at = (sample.behind_ms >= BEHIND_MS).then_some(sample.at);
         let rewinds = Rewinds { highest_offset: sample.offset, ..Rewinds::default() };
         Window {
@@ -229,6 +231,7 @@ impl Window {
             last,
             low,
             high,
+            peak,
             high_gap_ms: 0,
             rewinds,
             waits_ms: [None; 2],
@@ -267,6 +270,13 @@ impl Window {
         })
     }
 
+    /// Whether the lag has just reached a new high. A log's end is up to `report_ms` old, so the lag varies by what is read in that time.
+    pub(super) fn is_rising(&self, report_ms: i64) -> bool {
+        let grown = self.peak.lag.zip(self.older.lag).map_or(0, |(peak, older)| peak.saturating_sub(older));
+        let noise = self.advanced_count().saturating_mul(report_ms) / ms_between(self.older.at, self.last.at).max(1);
+        grown > noise && ms_between(self.peak.at, self.last.at) <= report_ms
+    }
+
     pub(super) fn rise(&self) -> Rise {
         let (low, high) = (self.low, self.high);
         let (over_ms, added) = (ms_between(low.at, high.at), high.lag.unwrap_or(0) - low.lag.unwrap_or(0));
@@ -300,6 +310,9 @@ impl Window {
         } else if sample.at.since(self.newer.at).as_millis() >= WINDOW_MS.into() {
             self.older = self.newer;
             self.newer = self.last;
+        }
+        if sample.lag > self.peak.lag || self.peak.at < self.older.at {
+            self.peak = sample;
         }
         self.last = sample;
     }

@@ -136,7 +136,7 @@ impl<'a> Facts<'a> {
 
     /// The cause of a lag that keeps growing although the offset moves.
     fn too_slow(&self, is_held: impl Fn(&str) -> bool) -> Option<GroupDiagnosis> {
-        let found = self.falling_behind(is_held, |commits| self.is_losing_ground(commits))?;
+        let found = self.falling_behind(is_held, |_, commits| self.is_losing_ground(commits))?;
         let over_ms = self.partition(&found.topic, found.partition)?.commits?.rise().over_ms;
         let rewound = self.rewound().filter(|rewound| rewound.member.is_some() && rewound.topic == found.topic);
         rewound.or_else(|| self.rebalancing_repeatedly(&found, over_ms)).or(Some(found))
@@ -160,10 +160,10 @@ impl<'a> Facts<'a> {
     fn falling_behind(
         &self,
         is_held: impl Fn(&str) -> bool,
-        is_falling: impl Fn(&Window) -> bool,
+        is_falling: impl Fn(&PartitionFacts<'a>, &Window) -> bool,
     ) -> Option<GroupDiagnosis> {
         let mut found = self.worst(Condition::FallingBehind, |one, log| {
-            is_falling(one.commits?).then_some((one.lag()?, log.waiting_ms(self.now, one.offset?)))
+            is_falling(one, one.commits?).then_some((one.lag()?, log.waiting_ms(self.now, one.offset?)))
         })?;
         let worst = self.partition(&found.topic, found.partition)?;
 
@@ -205,8 +205,6 @@ impl<'a> Facts<'a> {
             let open_ms = log.unchanged_ms(self.now).min(self.unmoved_ms(one));
             (log.bounds.has_open_transaction && is_at_end && open_ms >= BEHIND_MS).then_some((one.lag()?, open_ms))
         };
-        let is_falling =
-            |commits: &Window| commits.rise().at == commits.moved_at && commits.rise().added_ms >= BEHIND_MS;
         let not_committing = |one: &PartitionFacts<'_>, log: &Log| {
             let waited_ms = self.waited_ms(one, log).min(self.settled_ms);
             (one.owner.is_some() && waited_ms >= self.patience_ms()).then_some((one.lag()?, waited_ms))
@@ -221,6 +219,20 @@ impl<'a> Facts<'a> {
             (waiting_ms > 0 && (was_behind || is_backlog || waiting_ms >= self.patience_ms()))
                 .then_some((one.lag()?, waiting_ms))
         };
+        let is_falling = |one: &PartitionFacts<'_>, commits: &Window| {
+            let rise = commits.rise();
+            let has_risen_long = ms_between(rise.at, commits.moved_at) <= REPORT_DELAY_MS && rise.added_ms >= BEHIND_MS;
+            let is_behind = one.log.is_some_and(|log| behind(one, log).is_some());
+            has_risen_long || is_behind && commits.is_rising(REPORT_DELAY_MS)
+        };
+        // Records arrive while the offset misses its commits, so the lag only grows.
+        let standing = |one: &PartitionFacts<'_>, log: &Log| {
+            let (unmoved_ms, (lag, _)) = (self.unmoved_ms(one).min(self.settled_ms), behind(one, log)?);
+            let cycle_ms = one.commits.and_then(Window::cycle_ms).unwrap_or(0);
+            let is_written = log.end_before(self.now, BEHIND_MS).0 < log.bounds.end_offset;
+            (one.owner.is_some() && is_written && unmoved_ms >= BEHIND_MS.max(cycle_ms.saturating_mul(2)))
+                .then_some((lag, unmoved_ms))
+        };
         let uncommitted = |one: &PartitionFacts<'_>, _: &Log| one.lacks_offset().then_some((one.lag()?, 0));
 
         let found = (unknown.or_else(|| self.waiting_for_member()))
@@ -230,6 +242,7 @@ impl<'a> Facts<'a> {
             .or_else(|| self.worst(Condition::WaitingForTransaction, behind_transaction))
             .or_else(|| self.worst(Condition::NotCommitting, before_first_cycle))
             .or_else(|| self.falling_behind(is_held, is_falling))
+            .or_else(|| self.worst(Condition::NotCommitting, standing))
             .or_else(|| self.worst(Condition::CatchingUp, behind))
             .or_else(|| self.worst(Condition::NotCommitting, not_committing))
             .or_else(|| self.worst(Condition::NoOffset, uncommitted));

@@ -174,6 +174,23 @@ fn a_slow_group_is_a_problem_until_it_speeds_up_and_learns_when_retention_overta
     scene.assert_is("catching_up", false);
 }
 
+/// Method: the log's end is reported in steps of five seconds, so that the lag falls at most commits of a slow member.
+#[test]
+fn a_group_whose_lag_only_grows_is_not_catching_up() {
+    for read_rate in [0, 2, 20, 80] {
+        let mut scene = Scene::new(&[0]);
+        scene.join("a");
+        scene.pass(5);
+        for second in 0..50 {
+            scene.rates = vec![if second % 5 == 0 { 500 } else { 0 }];
+            scene.work(1, 1, |scene, index| scene.offset(index) + if second == 0 { 1 } else { read_rate });
+            if second >= 20 {
+                scene.assert_is(if read_rate == 0 { "not_committing" } else { "falling_behind" }, false);
+            }
+        }
+    }
+}
+
 #[test]
 fn a_member_that_keeps_going_back_is_a_problem() {
     let mut scene = Scene::running(&[10]);
