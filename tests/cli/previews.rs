@@ -27,7 +27,8 @@ fn a_dry_run_names_each_loss_and_is_silent_without_one() {
         ("topic alter own --unset retention.ms", Some(json!([["own"], "2592000000", 0]))),
         ("topic alter own --set retention.ms=2000h", None),
         ("topic alter table --set retention.ms=1", None),
-        ("topic alter table --unset cleanup.policy", Some(json!([["table"], "delete", null]))),
+        ("topic alter table --unset cleanup.policy", Some(json!([["table"], "delete", 0]))),
+        ("cluster config set log.retention.bytes=1GiB", Some(json!([["heir", "own"], "1073741824", 0]))),
         ("topic alter table --set delete.retention.ms=1", Some(json!([["table"], "1", null]))),
         ("cluster config set --unset log.retention.ms", Some(json!([["heir"], "1", 2]))),
         ("cluster config set log.retention.ms=40d", None),
@@ -35,6 +36,8 @@ fn a_dry_run_names_each_loss_and_is_silent_without_one() {
     ] {
         assert_eq!(loss(line), expected, "{line}");
     }
+    let by_size = cli.ok("topic alter own --set retention.bytes=0 --dry-run").err;
+    assert!(by_size.contains("up to 3 record(s) now, the newest of them"), "{by_size}");
     assert_eq!(state(), before);
 }
 

@@ -2,6 +2,7 @@
 
 mod deletion;
 pub mod growth;
+mod retention;
 mod settings;
 mod writes;
 
@@ -66,24 +67,26 @@ async fn kept_by_arrival(client: &Client, topics: &[&TopicInfo], retention_ms: i
     kept
 }
 
-/// By topic. One without leaders can be changed too, so a count may be missing.
-async fn counts_before(
-    client: &Client,
-    topics: &[&TopicInfo],
-    position: Position,
-    kept: &Kept,
-) -> BTreeMap<String, u64> {
+/// By topic and partition, a number of records.
+type Counts = BTreeMap<String, BTreeMap<i32, u64>>;
+
+fn total(partitions: &BTreeMap<i32, u64>) -> u64 {
+    partitions.values().copied().fold(0, u64::saturating_add)
+}
+
+/// A topic without leaders can be changed too, so it may be missing.
+async fn counts_before(client: &Client, topics: &[&TopicInfo], position: Position, kept: &Kept) -> Counts {
     let led = Vec::from_iter(topics.iter().filter(|topic| topic.partitions.iter().all(|one| one.leader.is_some())));
     let partitions = BTreeSet::from_iter(led.iter().flat_map(|topic| partitions_of(topic)));
     let asked = LogOffsets::ask(client, &partitions, position, Isolation::ReadUncommitted);
     let Ok(Ok(logs)) = timeout(COUNT_TIMEOUT, asked).await else { return BTreeMap::new() };
     let counts = led.iter().filter_map(|topic| {
-        let count = partitions_of(topic).iter().try_fold(0, |sum: u64, tp| {
+        let counts = partitions_of(topic).into_iter().map(|tp| {
             let kept_from = kept.get(&topic.name).and_then(|topic| topic.get(&tp.partition.0));
-            let end = logs.resolve(tp, None)?.min(kept_from.map_or(Offset::MAX, |offset| Offset(*offset)));
-            Some(sum.saturating_add(u64::try_from(end.0.saturating_sub(logs.start(tp)?.0)).unwrap_or(0)))
+            let end = logs.resolve(&tp, None)?.min(kept_from.map_or(Offset::MAX, |offset| Offset(*offset)));
+            Some((tp.partition.0, u64::try_from(end.0.saturating_sub(logs.start(&tp)?.0)).unwrap_or(0)))
         });
-        Some((topic.name.clone(), count?))
+        Some((topic.name.clone(), counts.collect::<Option<_>>()?))
     });
     counts.collect()
 }

@@ -11,6 +11,7 @@ use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
 use super::{Kept, LossView, counts_before, records, some_of};
 use crate::acl::with_right;
 use crate::broker::config::described_broker;
+use crate::clients;
 use crate::failure::Failure;
 use crate::position::Position;
 use crate::topic::{self, protection};
@@ -30,11 +31,12 @@ pub async fn of_deletions(
     // A topic can be deleted while groups cannot be listed, as on Kafka before 4.1.
     let mut targets = dead_letter_topics(client).await.unwrap_or_default();
     targets.extend(planned.clone());
+    let live = clients::live_on(client, &names).await;
     let mut queues = BTreeMap::<&str, Vec<String>>::new();
     targets.iter().for_each(|(group, topic)| queues.entry(topic).or_default().push(shell_word(group)));
 
     let losses = topics.iter().map(|topic| {
-        let (name, count, record_count) = (&topic.name, topic.partition_count(), counts.get(&topic.name).copied());
+        let (name, count, record_count) = (&topic.name, topic.partition_count(), counts.get(&topic.name).map(super::total));
         let mut description = format!(
             "This deletes topic {name}: {} in {count} partition(s), its settings, and all groups' offsets in it.",
             records(record_count)
@@ -42,6 +44,7 @@ pub async fn of_deletions(
         if let Some(groups) = queues.get(name.as_str()) {
             description += &format!(" It is still the {DEAD_LETTER_KEY} of {}.", some_of(groups));
         }
+        description.extend(live.get(name).map(|clients| format!(" {clients}")));
         LossView { topics: vec![name.clone()], deletes_records: true, record_count, description, ..LossView::default() }
     });
     Ok(losses.collect())

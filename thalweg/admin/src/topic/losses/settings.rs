@@ -10,11 +10,11 @@ use thalweg_model::topic_config::protection::{POLICY, RETENTION_KEYS, applies, i
 use thalweg_model::topic_config::{self, edited_list, retention_basis, retention_groups};
 use thalweg_wire::messages::describe_configs::DescribeConfigsSynonym;
 
-use super::{Kept, LossView, counts_before, kept_by_arrival, records, some_of, writes};
+use super::retention::{self, Age, Limits, Survey};
+use super::{LossView, some_of, writes};
 use crate::broker::config::described_broker;
 use crate::configs::key_and_value;
 use crate::failure::Failure;
-use crate::position::Position;
 use crate::topic::{self, protection::TOPICS_AT_ONCE};
 
 /// The losses of each topic, in their order. The topics are distinct, and the caller has validated their changes.
@@ -59,14 +59,18 @@ pub async fn of_defaults(
             continue;
         };
         let topics = inheriting(&admin, &all, key, new_policy).await?;
-        found.push(setting.deletion(key, &heirs(&topics), topics));
+        let mut loss = setting.deletion(key, &heirs(&topics), &topics, None);
+        if key == POLICY && !edited_list(&setting.after, &setting.before, false).contains("compact") {
+            loss.limited = Some(with_limits(&admin, &topics).await?);
+        }
+        found.push(loss);
     }
     for (key, property) in writes::DEFAULTS {
         let is_changed = |name: &&str| changes.iter().any(|change| key_and_value(change).0 == *name);
         let Some(setting) = property.filter(is_changed).and_then(|name| settings.get(name)) else { continue };
         let topics = inheriting(&admin, &all, key, new_policy).await?;
         if !topics.is_empty() {
-            found.extend(setting.refusal(key, &heirs(&topics), topics));
+            found.extend(setting.refusal(key, &heirs(&topics), &topics));
         }
     }
     Ok(counted(client, vec![found]).await.remove(0))
@@ -92,6 +96,19 @@ async fn inheriting<'a>(
     Ok(found)
 }
 
+/// Each topic with its present limits.
+async fn with_limits<'a>(admin: &Admin, topics: &[&'a TopicInfo]) -> Result<Vec<(&'a TopicInfo, Limits)>, Failure> {
+    let mut found = Vec::new();
+    for some in topics.chunks(TOPICS_AT_ONCE) {
+        let names = || some.iter().map(|topic| topic.name.as_str());
+        let ms = admin.describe_topics_number(names(), "retention.ms").await?;
+        let sizes = admin.describe_topics_number(names(), "retention.bytes").await?;
+        let limits = |name: &str| Limits::new(ms.get(name).copied(), sizes.get(name).copied());
+        found.extend(some.iter().map(|topic| (*topic, limits(&topic.name))));
+    }
+    Ok(found)
+}
+
 fn heirs(topics: &[&TopicInfo]) -> String {
     let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
     let examples = if names.is_empty() { String::new() } else { format!(" ({})", some_of(&names)) };
@@ -101,36 +118,18 @@ fn heirs(topics: &[&TopicInfo]) -> String {
 /// A loss whose records are not counted yet, and whose description lacks its end.
 struct Found<'a> {
     view: LossView,
-    topics: Vec<&'a TopicInfo>,
-    /// Of the records to count.
-    age: Option<Age>,
+    /// The limits by which its records are counted; `None` if no limit tells their number.
+    limited: Option<Vec<(&'a TopicInfo, Limits)>>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Age {
-    least_ms: i64,
-    counts_from_arrival: bool,
-}
-
-/// The topics that get the same retention share their requests.
 async fn counted(client: &Client, found: Vec<Vec<Found<'_>>>) -> Vec<Vec<LossView>> {
-    let mut by_age = BTreeMap::<Age, Vec<&TopicInfo>>::new();
-    for one in found.iter().flatten() {
-        if let Some(age) = one.age {
-            by_age.entry(age).or_default().extend(&one.topics);
-        }
-    }
-    let mut counts = BTreeMap::new();
-    for (age, topics) in by_age {
-        let kept =
-            if age.counts_from_arrival { kept_by_arrival(client, &topics, age.least_ms).await } else { Kept::new() };
-        counts.insert(age, counts_before(client, &topics, Position::Ago(age.least_ms), &kept).await);
-    }
-    let complete = |Found { mut view, topics, age }: Found<'_>| {
-        if let Some(counts) = age.and_then(|age| counts.get(&age)) {
-            view.record_count =
-                topics.iter().try_fold(0, |sum: u64, topic| Some(sum.saturating_add(*counts.get(&topic.name)?)));
-            view.description += &format!(": {} now", records(view.record_count));
+    let all = Vec::from_iter(found.iter().flatten().flat_map(|one| one.limited.iter().flatten()).copied());
+    let survey = Survey::take(client, &all).await;
+    let complete = |Found { mut view, limited }: Found<'_>| {
+        if let Some(limited) = limited {
+            let deleted = survey.deleted(&limited);
+            view.description += &retention::description(deleted.as_ref());
+            view.record_count = deleted.map(|deleted| deleted.record_count);
         }
         view.description.push('.');
         view
@@ -185,18 +184,20 @@ impl Settings {
     fn losses<'a>(&self, topic: &'a TopicInfo) -> Vec<Found<'a>> {
         let (subject, mut found) = (format!("topic {}", topic.name), Vec::new());
         let policy = self.get(POLICY).map_or("delete", |policy| &policy.after);
+        let number = |key: &str| self.get(key)?.after.parse::<i64>().ok();
+        let limits = Limits::new(number("retention.ms"), number("retention.bytes"));
         for (key, _) in RETENTION_KEYS.into_iter().filter(|(key, _)| applies(key, policy)) {
             if let Some(setting) = self.get(key).filter(|setting| setting.keeps_less(key)) {
                 match key {
                     retention_basis::KEY => found.extend(self.deletion_by_timestamps(&subject, topic)),
-                    _ => found.push(setting.deletion(key, &subject, vec![topic])),
+                    _ => found.push(setting.deletion(key, &subject, &[topic], Some(limits))),
                 }
             }
         }
         if let Some(setting) = self.deletes_from_bucket() {
-            found.push(setting.lost(&subject, vec![topic], "the records that are only in the bucket", None));
+            found.push(setting.lost(&subject, &[topic], "the records that are only in the bucket", None));
         }
-        found.extend(self.0.iter().filter_map(|(key, setting)| setting.refusal(key, &subject, vec![topic])));
+        found.extend(self.0.iter().filter_map(|(key, setting)| setting.refusal(key, &subject, &[topic])));
         found
     }
 
@@ -206,10 +207,11 @@ impl Settings {
         let limit = |key: &str| self.get(key).filter(|_| applies(key, policy))?.after.parse::<i64>().ok();
         if let Some(least_ms) = limit("retention.ms").filter(|limit| *limit >= 0) {
             let lost = format!("records with timestamps older than {}", time::span(least_ms));
-            return Some(basis.lost(subject, vec![topic], &lost, Some(Age { least_ms, counts_from_arrival: false })));
+            let limits = Limits { age: Some(Age { least_ms, counts_from_arrival: false }), bytes: None };
+            return Some(basis.lost(subject, &[topic], &lost, Some(limits)));
         }
         let lag = time::span(limit("min.compaction.lag.ms").filter(|lag| *lag > 0)?);
-        Some(basis.lost(subject, vec![topic], &format!("replaced records with timestamps older than {lag}"), None))
+        Some(basis.lost(subject, &[topic], &format!("replaced records with timestamps older than {lag}"), None))
     }
 
     /// The setting whose change deletes a topic's objects.
@@ -227,7 +229,9 @@ impl Setting {
         keeps_less(key, &self.before, &self.after)
     }
 
-    fn deletion<'a>(&self, key: &str, subject: &str, topics: Vec<&'a TopicInfo>) -> Found<'a> {
+    /// `own` has the limits of a single topic after the change.
+    fn deletion<'a>(&self, key: &str, subject: &str, topics: &[&'a TopicInfo], own: Option<Limits>) -> Found<'a> {
+        let expired = own.map_or_else(|| "records beyond retention".to_owned(), expired);
         let (limit, added) = (self.after.parse::<i64>().unwrap_or(0), edited_list(&self.after, &self.before, false));
         let lost = match key {
             "retention.ms" => format!("records older than {}", time::span(limit)),
@@ -240,21 +244,27 @@ impl Setting {
             _ if !added.contains("delete") => {
                 "records without a key, and all but the last record of each key".to_owned()
             }
-            _ if !added.contains("compact") => "records beyond retention, even the last of a key".to_owned(),
-            _ => "records without a key, all but the last record of each key, and records beyond retention".to_owned(),
+            _ if !added.contains("compact") => format!("{expired}, even the last of a key"),
+            _ => format!("records without a key, all but the last record of each key, and {expired}"),
         };
-        let age = (key == "retention.ms").then_some(Age { least_ms: limit, counts_from_arrival: true });
-        self.lost(subject, topics, &lost, age)
+        let limits = match key {
+            "retention.ms" => Some(Limits::new(Some(limit), None)),
+            "retention.bytes" => Some(Limits::new(None, Some(limit))),
+            retention_groups::KEY => own.map(|own| Limits { bytes: None, ..own }),
+            POLICY if !added.contains("compact") => own,
+            _ => None,
+        };
+        self.lost(subject, topics, &lost, limits)
     }
 
-    fn lost<'a>(&self, subject: &str, topics: Vec<&'a TopicInfo>, lost: &str, age: Option<Age>) -> Found<'a> {
-        let view = LossView { deletes_records: true, ..self.view(&topics, &format!("{subject} will lose {lost}")) };
-        Found { view, topics, age }
+    fn lost<'a>(&self, subject: &str, topics: &[&'a TopicInfo], lost: &str, limits: Option<Limits>) -> Found<'a> {
+        let view = LossView { deletes_records: true, ..self.view(topics, &format!("{subject} will lose {lost}")) };
+        Found { view, limited: limits.map(|limits| topics.iter().map(|topic| (*topic, limits)).collect()) }
     }
 
-    fn refusal<'a>(&self, key: &str, subject: &str, topics: Vec<&'a TopicInfo>) -> Option<Found<'a>> {
-        let refused = writes::refused(key, self, &topics)?;
-        Some(Found { view: self.view(&topics, &format!("{subject} will refuse {refused}")), topics, age: None })
+    fn refusal<'a>(&self, key: &str, subject: &str, topics: &[&'a TopicInfo]) -> Option<Found<'a>> {
+        let refused = writes::refused(key, self, topics)?;
+        Some(Found { view: self.view(topics, &format!("{subject} will refuse {refused}")), limited: None })
     }
 
     fn view(&self, topics: &[&TopicInfo], effect: &str) -> LossView {
@@ -266,6 +276,15 @@ impl Setting {
             description: format!("With this {}, {effect}", self.name),
             ..LossView::default()
         }
+    }
+}
+
+fn expired(limits: Limits) -> String {
+    let by_age = limits.age.map(|age| format!("older than {}", time::span(age.least_ms)));
+    let by_size = limits.bytes.map(|size| format!("before the last {} of a partition", bytes(size)));
+    match Vec::from_iter(by_age.into_iter().chain(by_size)).as_slice() {
+        [] => "records beyond retention".to_owned(),
+        rules => format!("records {}", rules.join(" or ")),
     }
 }
 
