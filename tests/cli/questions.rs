@@ -49,7 +49,7 @@ fn a_declined_command_says_what_would_go_and_changes_nothing() {
             "topic alter t --append cleanup.policy=compact",
             "records without a key, and all but the last record of each key",
         ),
-        ("topic alter t --set retention.groups=f", "keeps for g."),
+        ("topic alter t --set retention.groups=f", "keeps for g: no records now."),
         ("cluster config set log.retention.ms=1h", "older than 1 h"),
         ("group delete g", "its offsets in t"),
         ("group offset-delete g -t t", "1 offset(s)"),
@@ -100,7 +100,8 @@ fn an_answer_does_not_apply_to_a_new_topic_of_the_same_name() {
         cli.ok("topic produce t --value new");
         "yes"
     };
-    for words in ["topic delete t", "topic trim t --to latest"] {
+    let others = ["topic alter t --set retention.ms=1", "topic add-partitions t --by 1"];
+    for words in ["topic delete t", "topic trim t --to latest"].into_iter().chain(others) {
         let (code, screen) = on_terminal(&node, &cli, &typed(words), &after_replacing);
         assert!(code == 1 && screen.contains("created again"), "{words}: {screen}");
         assert_eq!(cli.ok("topic consume t -e").out, "new\n");

@@ -111,14 +111,21 @@ impl Admin {
 
     /// As [`Admin::delete_topic`] for each, in few requests.
     pub async fn delete_topics(&self, names: &[&str]) -> Vec<Result<()>> {
-        let deletions = Vec::from_iter(names.iter().map(|name| Deletion((*name).to_owned())));
+        self.delete_topics_by_id(&Vec::from_iter(names.iter().map(|name| (*name, TopicId::ZERO)))).await
+    }
+
+    /// As [`Admin::delete_topics`], but a newer topic of the same name stays, and gives [`ClientError::UnknownTopic`].
+    ///
+    /// [`TopicId::ZERO`], which brokers before Kafka 2.8 report, deletes by name.
+    pub async fn delete_topics_by_id(&self, topics: &[(&str, TopicId)]) -> Vec<Result<()>> {
+        let deletions = Vec::from_iter(topics.iter().map(|&(name, id)| Deletion { name: name.to_owned(), id }));
         let results = self.change_each(&deletions, false).await;
-        let results = Vec::from_iter(names.iter().zip(results).map(|(name, result)| of_topic(name, result)));
-        let gone = names
+        let results = Vec::from_iter(topics.iter().zip(results).map(|((name, _), result)| of_topic(name, result)));
+        let gone = topics
             .iter()
             .zip(&results)
             .filter(|(_, result)| matches!(result, Ok(()) | Err(ClientError::UnknownTopic { .. })));
-        self.client.forget_topics(gone.map(|(name, _)| *name));
+        self.client.forget_topics(gone.map(|((name, _), _)| *name));
         results
     }
 
@@ -228,34 +235,41 @@ impl Change for CreatePartitionsTopic {
     }
 }
 
-/// Holds the topic's name.
-struct Deletion(String);
+struct Deletion {
+    name: String,
+    /// Unless it is zero, the request has it in place of the name.
+    id: TopicId,
+}
 
 impl Change for Deletion {
     type Request = DeleteTopicsRequest;
     type Done = ();
 
     fn size(&self) -> Size {
-        Size { record_count: 1, bytes: self.0.len() }
+        Size { record_count: 1, bytes: self.name.len() }
     }
 
     fn subject(&self) -> String {
-        subject(&self.0)
+        if self.id.is_zero() { subject(&self.name) } else { id_subject(self.id) }
     }
 
     fn request(topics: &[Self], timeout_ms: i32, _: bool) -> DeleteTopicsRequest {
-        let topic_names = Vec::from_iter(topics.iter().map(|topic| topic.0.clone()));
-        let topics =
-            topic_names.iter().map(|name| DeleteTopicState { name: Some(name.clone()), topic_id: TopicId::ZERO });
+        let topic_names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
+        let topics = topics
+            .iter()
+            .map(|topic| DeleteTopicState { name: topic.id.is_zero().then(|| topic.name.clone()), topic_id: topic.id });
         DeleteTopicsRequest { topics: topics.collect(), topic_names, timeout_ms }
     }
 
     fn answers(response: &DeleteTopicsResponse) -> Vec<Answer<()>> {
-        let answers = response.responses.iter().map(|one| Answer {
-            subject: subject(one.name.as_deref().unwrap_or_default()),
-            error_code: one.error_code,
-            error_message: one.error_message.clone(),
-            done: (),
+        let answers = response.responses.iter().flat_map(|one| {
+            let subjects = [subject(one.name.as_deref().unwrap_or_default()), id_subject(one.topic_id)];
+            subjects.map(|subject| Answer {
+                subject,
+                error_code: one.error_code,
+                error_message: one.error_message.clone(),
+                done: (),
+            })
         });
         answers.collect()
     }
@@ -265,9 +279,16 @@ fn subject(name: &str) -> String {
     format!("topic {name}")
 }
 
+fn id_subject(id: TopicId) -> String {
+    format!("the topic with id {id}")
+}
+
 fn of_topic(name: &str, result: Result<()>) -> Result<()> {
-    result.map_err(|error| match error.code() {
-        Some(ErrorCode::UnknownTopicOrPartition) => ClientError::UnknownTopic { topic: name.to_owned() },
+    result.map_err(|error| match error {
+        _ if matches!(error.code(), Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId)) => {
+            ClientError::UnknownTopic { topic: name.to_owned() }
+        }
+        ClientError::Broker { code, detail, .. } => ClientError::Broker { code, subject: subject(name), detail },
         _ => error,
     })
 }

@@ -4,8 +4,10 @@ use thalweg_client::ClientError;
 use thalweg_client::admin::Admin;
 pub use thalweg_inspect::limit::{Limit, LimitUsage};
 use thalweg_inspect::limit::{LimitOrder, OwnLimits};
+use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
 use thalweg_model::{ErrorCode, NodeId};
 
+use crate::acl::with_right;
 use crate::commands::Commands;
 use crate::failure::Failure;
 use crate::{Notes, revert};
@@ -17,6 +19,14 @@ pub async fn list(admin: &Admin) -> Result<Vec<LimitUsage>, Failure> {
 
 /// As [`list`]. A user who may not list all limits gets those of the topics that it may write or read, and a note.
 pub async fn visible(admin: &Admin, notes: &mut Notes) -> Result<Vec<LimitUsage>, Failure> {
+    // A denial would be a line in the audit log.
+    let allowed = with_right(admin, "describe_configs", ResourceType::Cluster, [CLUSTER_NAME.to_owned()]).await;
+    if allowed.is_ok_and(|allowed| allowed.is_empty())
+        && let Ok(own) = thalweg_calls::own_limits(admin, None).await
+    {
+        notes.push(ONLY_OWN.to_owned());
+        return Ok(own.limits);
+    }
     match admin.retrying(|| thalweg_calls::limit_report(admin, None)).await {
         Ok(report) => Ok(report.limits),
         Err(error) => Ok(own_instead(admin, None, error, notes).await?.limits),

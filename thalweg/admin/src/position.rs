@@ -57,6 +57,17 @@ impl FromStr for Position {
     }
 }
 
+impl Position {
+    /// The time that it stands for at `now`, if it is a time or an age.
+    pub fn time(self, now: Timestamp) -> Option<Timestamp> {
+        match self {
+            Position::Time(time) => Some(time),
+            Position::Ago(ms) => Some(Timestamp(now.0.saturating_sub(ms).max(0))),
+            Position::Earliest | Position::Latest | Position::At(_) | Position::By(_) => None,
+        }
+    }
+}
+
 /// The offsets that resolve one position in each of several partitions.
 #[derive(Debug)]
 pub struct LogOffsets {
@@ -84,10 +95,9 @@ impl LogOffsets {
         // Read the end first. Else: 1. no record is as new as the time; 2. records are appended; 3. the end, which then
         // stands for the time, lies after them; 4. a trim deletes records that are newer than the time.
         let ends = ask(OffsetSpec::Latest).await?;
-        let at_time = match position {
-            Position::Time(time) => ask(OffsetSpec::AtTime(time)).await?,
-            Position::Ago(ms) => ask(OffsetSpec::AtTime(Timestamp(time::now().0.saturating_sub(ms).max(0)))).await?,
-            Position::Earliest | Position::Latest | Position::At(_) | Position::By(_) => BTreeMap::new(),
+        let at_time = match position.time(time::now()) {
+            Some(time) => ask(OffsetSpec::AtTime(time)).await?,
+            None => BTreeMap::new(),
         };
         Ok(LogOffsets { position, starts: ask(OffsetSpec::Earliest).await?, ends, at_time })
     }
@@ -128,7 +138,7 @@ impl LogOffsets {
                 (format!("offset {}{count:+}", from?), None)
             }
             Position::Time(at) if at > now && self.resolve(tp, from) == Some(end) => {
-                (format!("a time {} in the future (times are UTC)", time::span(at.0 - now.0)), None)
+                (format!("a time {} in the future (the command line's times are UTC)", time::span(at.0 - now.0)), None)
             }
             Position::Earliest
             | Position::Latest

@@ -7,6 +7,7 @@ use serde::Serialize;
 use thalweg_client::Client;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::quota::{EntityName, QuotaEntity, QuotaKey};
+use thalweg_common::format::bytes;
 use thalweg_inspect::limit::Quota;
 pub use thalweg_inspect::limit::ThrottledUser;
 use thalweg_model::acl::GROUP_PREFIX;
@@ -112,6 +113,20 @@ pub async fn set(admin: &Admin, entity: &QuotaEntity, limits: [Option<f64>; 3]) 
     Ok([format!("set the quota of {entity}")].into_iter().chain(way_back).collect())
 }
 
+/// A warning for each stored limit that [`set`] would replace. Empty if the user may not read the quotas.
+pub async fn overwritten(admin: &Admin, entity: &QuotaEntity, limits: [Option<f64>; 3]) -> Notes {
+    let stored = admin.quotas().await.ok().and_then(|mut all| all.remove(entity)).unwrap_or_default();
+    let warnings = QuotaKey::ALL.into_iter().zip(limits).filter_map(|(key, after)| {
+        let (before, after) = stored.get(&key).copied().zip(after).filter(|(a, b)| a.total_cmp(b).is_ne())?;
+        let shown = |value: f64| match key {
+            QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate => format!("{}/s", bytes(value as u64)),
+            QuotaKey::RequestPercentage => format!("{value}%"),
+        };
+        Some(format!("This replaces the {} of {entity}: {} becomes {}.", key.name(), shown(before), shown(after)))
+    });
+    warnings.collect()
+}
+
 /// A limit that is `None` is deleted. Returns the note on how to revert the changes.
 pub async fn alter(
     admin: &Admin,
@@ -133,6 +148,22 @@ pub async fn delete(
     is_named: [bool; 3],
     commands: &Commands,
 ) -> Result<Notes, Failure> {
+    let limits = find_to_delete(admin, entity, is_named, commands).await?;
+    admin.alter_quota(entity, &limits.keys().map(|key| (*key, None)).collect::<Vec<_>>()).await?;
+    let deleted = limits.iter().map(|(key, value)| format!("deleted {}={value} of {entity}", key.name()));
+    Ok(deleted.chain(revert_note(entity, limits.iter().map(|(key, value)| (*key, Some(*value))))).collect())
+}
+
+/// The limits that [`delete`] deletes.
+///
+/// # Errors
+/// There is none.
+pub async fn find_to_delete(
+    admin: &Admin,
+    entity: &QuotaEntity,
+    is_named: [bool; 3],
+    commands: &Commands,
+) -> Result<Limits, Failure> {
     let mut limits = admin.quotas().await?.remove(entity).unwrap_or_default();
     let flags = QuotaKey::ALL.into_iter().zip(is_named);
     let named: Vec<QuotaKey> = flags.filter_map(|(key, is_named)| is_named.then_some(key)).collect();
@@ -141,9 +172,7 @@ pub async fn delete(
         let list = commands.line("quota list");
         return Err(Failure::not_found(format!("there is no such quota for {entity}; see {list}")));
     }
-    admin.alter_quota(entity, &limits.keys().map(|key| (*key, None)).collect::<Vec<_>>()).await?;
-    let deleted = limits.iter().map(|(key, value)| format!("deleted {}={value} of {entity}", key.name()));
-    Ok(deleted.chain(revert_note(entity, limits.iter().map(|(key, value)| (*key, Some(*value))))).collect())
+    Ok(limits)
 }
 
 fn revert_note(entity: &QuotaEntity, before: impl Iterator<Item = (QuotaKey, Option<f64>)>) -> Option<String> {

@@ -120,6 +120,13 @@ impl<'a> Plan<'a> {
         self.make_all(&passwords, made_count).await.map(drop)
     }
 
+    /// After [`Plan::apply`], whatever its result: how to restore the topics that it has deleted.
+    pub async fn ways_back(&self) -> Notes {
+        let deletions = batches(&self.steps).into_iter().filter(|batch| batch.kind == Kind::DeleteTopics);
+        let ids = deletions.flat_map(|batch| batch.names()).map(|name| self.current.topics[&name].id.to_string());
+        crate::topic::deleted::ways_back(&self.client.admin(), &ids.collect()).await
+    }
+
     /// Returns the new count of the steps that are made.
     async fn make_all(&self, batches: &[Batch<'_>], mut made_count: usize) -> Result<usize, Failure> {
         for batch in batches {
@@ -181,7 +188,8 @@ impl<'a> Plan<'a> {
         let now = admin.topics().await?;
         let is_shown = |name: &String| now.get(name).map(|topic| topic.id == self.current.topics[name].id);
         let shown = Vec::from_iter(names.iter().filter(|name| is_shown(name) == Some(true)).map(String::as_str));
-        let mut deleted = BTreeMap::from_iter(shown.iter().copied().zip(admin.delete_topics(&shown).await));
+        let ids = Vec::from_iter(shown.iter().map(|name| (*name, self.current.topics[*name].id)));
+        let mut deleted = BTreeMap::from_iter(shown.iter().copied().zip(admin.delete_topics_by_id(&ids).await));
         let results = names.iter().map(|name| match deleted.remove(name.as_str()) {
             None if is_shown(name).is_some() => {
                 Err(Failure::failed(format!("topic {name} was deleted and created again meanwhile")))

@@ -129,10 +129,14 @@ pub async fn with_problems(admin: &Admin, commands: &Commands, count_max: usize)
 }
 
 /// What [`delete`] loses, for each group that exists.
+///
+/// # Errors
+/// A group has members.
 pub async fn deletion_losses(admin: &Admin, ids: &[String], may_be_missing: bool) -> Result<Notes, Failure> {
     let (details, mut kinds) = (admin.details_of_groups(ids).await, Vec::new());
     for id in ids {
         match &details[id] {
+            Ok(group) if !group.description.members.is_empty() => return Err(has_members(id)),
             Ok(group) => kinds.push((id.as_str(), group.kind)),
             Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) if may_be_missing => {}
             Err(error) => return Err(error.clone().into()),
@@ -160,14 +164,16 @@ pub async fn delete(admin: &Admin, ids: &[String], may_be_missing: bool) -> Vec<
             Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) if may_be_missing => {
                 Ok(format!("group {name} does not exist"))
             }
-            Err(ClientError::Broker { code: ErrorCode::NonEmptyGroup, .. }) => Err(Failure::failed(format!(
-                "group {name} has members; stop them first, `thalweg group describe {}` shows them",
-                last_argument(id)
-            ))),
+            Err(ClientError::Broker { code: ErrorCode::NonEmptyGroup, .. }) => Err(has_members(id)),
             Err(error) => Err(error.into()),
         }
     };
     ids.iter().map(outcome).collect()
+}
+
+fn has_members(id: &str) -> Failure {
+    let (name, last) = (shell_word(id), last_argument(id));
+    Failure::failed(format!("group {name} has members; stop them first, `thalweg group describe {last}` shows them"))
 }
 
 pub const PLACE_LOST: &str = "Its consumers then skip or repeat records.";

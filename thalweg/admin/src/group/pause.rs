@@ -1,6 +1,6 @@
 //! Pauses and resumes a group's partitions while its members stay.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use thalweg_common::format::list;
 use thalweg_common::text::{last_argument, printable, shell_word};
 use thalweg_common::time;
 use thalweg_inspect::pause::{Holder, Pause, PauseOrder, PauseStatus, Topics, includes};
-use thalweg_model::Timestamp;
+use thalweg_inspect::typed;
+use thalweg_model::{Offset, Timestamp, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use super::diagnosis::named;
@@ -28,6 +29,8 @@ pub struct PauseChange {
     /// Empty for the whole group.
     pub topics: Vec<Selection>,
     pub unread_from: Option<UnreadFrom>,
+    /// The first offsets of a preview. The records that were written after it are not skipped.
+    pub shown: BTreeMap<TopicPartition, Offset>,
     pub dry_run: bool,
 }
 
@@ -213,7 +216,11 @@ impl PauseChange {
         let specs = partitions.map(|(topic, index)| Ok((topic_partition(topic, index)?, spec)));
         // The end for `read_committed` skips no record of an open transaction.
         let listed = client.list_offsets(&specs.collect::<Result<_, ClientError>>()?, Isolation::ReadCommitted).await?;
-        Ok(listed.into_iter().map(|(tp, one)| (tp.topic.to_string(), tp.partition.0, one.offset.0)).collect())
+        let offsets = listed.into_iter().map(|(tp, one)| {
+            let shown = self.shown.get(&tp).filter(|_| matches!(spec, OffsetSpec::Latest));
+            (tp.topic.to_string(), tp.partition.0, shown.map_or(one.offset, |shown| one.offset.min(*shown)).0)
+        });
+        Ok(offsets.collect())
     }
 
     fn finish(&self, verb: &str, order: PauseOrder, status: PauseStatus, notes: &mut Notes) -> PauseChangeView {
@@ -268,6 +275,18 @@ impl FromStr for UnreadFrom {
 /// `None` if the cluster has no pauses.
 pub async fn status(admin: &Admin, group: &str) -> Result<Option<PauseStatus>, Failure> {
     status_of(thalweg_calls::group_pause(admin, group).await)
+}
+
+/// By id, those of the groups that are known to be paused. The groups share their requests.
+pub async fn paused_among(admin: &Admin, ids: &[String]) -> BTreeMap<String, PauseStatus> {
+    let found = admin.inspect_groups::<typed::Pause>(ids, STATUS_TIMEOUT).await;
+    let found = ids.iter().zip(found).filter_map(|(id, status)| Some((id.clone(), status.ok()??)));
+    found.filter(|(_, status)| status.pause.is_some()).collect()
+}
+
+/// Whether a listing shows the type `consumer` for a classic group only because of its pause.
+pub fn hides_classic_type(status: &PauseStatus) -> bool {
+    status.pause.is_some() && status.is_classic && !status.wants_coordinator
 }
 
 pub(super) fn status_of(result: Result<Option<PauseStatus>, ClientError>) -> Result<Option<PauseStatus>, Failure> {
@@ -327,6 +346,7 @@ fn first_few(items: impl ExactSizeIterator<Item = String>, separator: &str, noun
 }
 
 const ROUNDS_MAX: u32 = 5;
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const SHOWN_MAX: usize = 10;
 const PARTITIONS_SHOWN_MAX: usize = 32;

@@ -67,6 +67,17 @@ impl Retry {
         Ok(reports.into_iter().filter(|one| one.failed_count > 0).map(failed).collect())
     }
 
+    /// An answer holds only for the records that the question counted.
+    pub async fn check_no_more_failed(&self, admin: &Admin, shown: &[Failed]) -> Result<(), Failure> {
+        let counts = BTreeMap::from_iter(shown.iter().map(|one| ((one.topic.as_str(), one.partition), one.count)));
+        let has_grown =
+            |one: &Failed| counts.get(&(one.topic.as_str(), one.partition)).is_some_and(|count| one.count > *count);
+        if self.plan(admin).await?.iter().any(has_grown) {
+            return Err(Failure::failed("more records have failed meanwhile; nothing was changed, so run this again"));
+        }
+        Ok(())
+    }
+
     /// Replaces the counts of `plan` with those of the leaders. A partition's error does not stop the others.
     pub async fn apply(&self, admin: &Admin, plan: &mut [Failed]) -> Result<(), Failure> {
         let names: BTreeSet<String> = plan.iter().map(|row| row.topic.clone()).collect_tree();

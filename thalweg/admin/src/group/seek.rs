@@ -29,6 +29,8 @@ pub struct Seek {
     /// Empty for every partition with a committed offset.
     pub topics: Vec<Selection>,
     pub dry_run: bool,
+    /// A dry run refuses a group with members as the change would.
+    pub is_strict: bool,
     /// Fences the members instead of refusing a group that has some. Paused partitions need neither.
     pub live: bool,
     /// A new group is a share group.
@@ -111,9 +113,10 @@ impl Seek {
         let group = group.map(|group| group.description);
         let member_count = group.as_ref().map_or(0, |group| group.members.len());
         // This comes before the offsets, so that those of released partitions are final.
-        let status = if member_count > 0 && !self.dry_run { pause::status(&admin, &self.group).await? } else { None };
+        let is_guarded = member_count > 0 && (self.is_strict || !self.dry_run);
+        let status = if is_guarded { pause::status(&admin, &self.group).await? } else { None };
         let status = status.filter(|status| status.pause.is_some());
-        let refusal = group.as_ref().filter(|_| member_count > 0 && !self.dry_run && !(can_fence && self.live));
+        let refusal = group.as_ref().filter(|_| is_guarded && !(can_fence && self.live));
         let mut refusal = refusal.map(|group| refuse(group, type_name, can_fence));
         if let Some(refusal) = refusal.take_if(|_| status.is_none()) {
             return Err(refusal);

@@ -1,13 +1,15 @@
 //! Creates, alters and deletes topics.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::Serialize;
 use thalweg_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigResource};
 use thalweg_client::{Client, ClientError, NewTopic, TopicInfo};
 use thalweg_common::text::{last_argument, shell_word};
-use thalweg_model::{ErrorCode, TopicConfigError, topic_config};
+use thalweg_model::{ErrorCode, TopicConfigError, TopicId, topic_config};
 
+use super::deleted::ways_back;
 use super::losses::growth;
 use crate::Notes;
 use crate::configs::{self, key_and_value, unit_warning, untiered_warnings_of};
@@ -155,6 +157,7 @@ pub async fn preview_added_partitions(
     count: impl FnOnce(i32) -> i32,
 ) -> Result<Notes, Failure> {
     let (before, count) = partition_counts(&client.admin(), name, count).await?;
+    client.admin().request_partitions(name, count, true).await?;
     let policies = growth::policies(&client.admin(), &[name.to_owned()]).await;
     let mut notes = vec![growth::loss(name, before, count, policies.get(name).map(String::as_str)).description];
     let (mut gaps, mut caveats) = (Gaps::default(), Notes::new());
@@ -188,13 +191,26 @@ async fn partition_counts(admin: &Admin, name: &str, count: impl FnOnce(i32) -> 
     Ok((before, count))
 }
 
-/// `names` are distinct.
+/// `names` are distinct. Of those that a preview has `shown`, only the topic with that id is deleted.
 ///
 /// # Errors
 /// Each topic that the cluster refuses. The others are deleted.
-pub async fn delete(admin: &Admin, names: &[String], may_be_missing: bool, notes: &mut Notes) -> Result<(), Failure> {
-    let names = Vec::from_iter(names.iter().map(String::as_str));
-    let results = admin.delete_topics(&names).await;
+pub async fn delete(
+    admin: &Admin,
+    names: &[String],
+    shown: &[TopicInfo],
+    may_be_missing: bool,
+    notes: &mut Notes,
+) -> Result<(), Failure> {
+    let ids = BTreeMap::from_iter(shown.iter().map(|topic| (&topic.name, topic.id)));
+    let topics = names.iter().map(|name| (name.as_str(), ids.get(name).copied().unwrap_or(TopicId::ZERO)));
+    let unshown = Vec::from_iter(names.iter().filter(|name| !ids.contains_key(name)).cloned());
+    let found = if unshown.is_empty() { None } else { admin.client().fetch_topics(unshown, false).await.ok() };
+    let results = admin.delete_topics_by_id(&Vec::from_iter(topics)).await;
+
+    let id_of = |name: &String| ids.get(name).copied().or_else(|| Some(found.as_ref()?.get(name)?.as_ref().ok()?.id));
+    let gone = names.iter().zip(&results).filter(|(_, result)| result.is_ok()).filter_map(|(name, _)| id_of(name));
+    let gone = BTreeSet::from_iter(gone.map(|id| id.to_string()));
     let outcomes = names.iter().zip(results).map(|(name, result)| {
         notes.push(match result {
             Err(ClientError::UnknownTopic { .. }) if may_be_missing => format!("topic {name} does not exist"),
@@ -202,7 +218,9 @@ pub async fn delete(admin: &Admin, names: &[String], may_be_missing: bool, notes
         });
         Ok::<_, ClientError>(())
     });
-    Failure::all(outcomes).map(drop)
+    let outcome = Failure::all(outcomes).map(drop);
+    notes.extend(ways_back(admin, &gone).await);
+    outcome
 }
 
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(5);

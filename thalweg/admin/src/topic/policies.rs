@@ -27,5 +27,6 @@ pub async fn policies(admin: &Admin) -> Result<BTreeMap<String, Policy>, Failure
     Ok(policies)
 }
 
-const POLICY_KEYS: [&str; 4] = ["cleanup.policy", "retention.ms", "retention.bytes", "retention.groups"];
+const POLICY_KEYS: [&str; 5] =
+    ["cleanup.policy", "retention.ms", "retention.bytes", "retention.groups", "deletion.protection"];
 const TOPICS_AT_ONCE: usize = 1_000;

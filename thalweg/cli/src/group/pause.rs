@@ -54,7 +54,7 @@ impl Change {
     async fn run(self, pause_wait: Option<Duration>) -> Result<(), Failure> {
         let Change { group, topics, unread_from, dry_run, connection, output } = self;
         let (client, mut notes) = (connection.open().await?, Notes::new());
-        let change = PauseChange { group, topics, unread_from, dry_run };
+        let change = PauseChange { group, topics, unread_from, shown: Default::default(), dry_run };
         let outcome = match pause_wait {
             Some(wait) => change.pause(&client, wait, &mut notes).await?,
             None => change.resume(&client, &mut notes).await?,

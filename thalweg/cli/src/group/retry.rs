@@ -42,6 +42,9 @@ impl Retry {
             let count = grouped(rows.iter().map(|one| one.count).sum());
             let loss = discard.then(|| format!("Group {name} will never get these {count} failed record(s) again."));
             confirm.ask_if_typed(loss.as_slice())?;
+            if discard && confirm.will_ask() {
+                request.check_no_more_failed(&admin, &rows).await?;
+            }
             request.apply(&admin, &mut rows).await?;
         }
 

@@ -63,7 +63,8 @@ impl Seek {
         if let Some(given) = &given {
             topics = given_offsets::select(given, &topics)?;
         }
-        let request = seek::Seek { group, to: to.unwrap_or(Position::By(0)), topics, dry_run, live, share };
+        let to = to.unwrap_or(Position::By(0));
+        let request = seek::Seek { group, to, topics, dry_run, is_strict: false, live, share };
         let commands = connection.commands();
         let moves = with_notes(async |notes| match undo {
             true => request.undo(&client, &commands, notes).await,

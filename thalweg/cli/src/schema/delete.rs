@@ -47,6 +47,9 @@ impl Delete {
             }
         });
         self.confirm.ask()?;
+        if self.version.is_none() && client.versions(&self.subject, self.permanent).await? != versions {
+            return Err(Failure::failed("the subject's versions have changed meanwhile; nothing was deleted"));
+        }
         let number = format::list(&versions);
         let mut path = vec!["subjects", &self.subject];
         if self.version.is_some() {

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use thalweg_admin::failure::Failure;
-use thalweg_admin::topic::change;
+use thalweg_admin::topic::{change, losses};
 
 use crate::shared::confirm::Confirm;
 use crate::shared::connection::Connection;
@@ -31,9 +31,14 @@ impl AddPartitions {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let count = |before: i32| self.to.unwrap_or(before.saturating_add(self.by.unwrap_or(0)));
+        let mut shown_count = None;
         if self.confirm.will_ask() {
-            self.confirm.ask_if_typed(&change::preview_added_partitions(&client, &self.topic, count).await?)?;
+            let shown = client.admin().topic(&self.topic).await?;
+            let to = *shown_count.insert(count(shown.partition_count()));
+            self.confirm.ask_if_typed(&change::preview_added_partitions(&client, &self.topic, |_| to).await?)?;
+            losses::check_not_replaced(&client.admin(), &[shown]).await?;
         }
+        let count = |before| shown_count.unwrap_or_else(|| count(before));
         change::add_partitions(&client.admin(), &self.topic, count).await?.iter().for_each(|line| note(line));
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use thalweg_admin::failure::Failure;
-use thalweg_admin::topic::{change, losses, remove_repeated};
+use thalweg_admin::topic::{change, existing, losses, remove_repeated};
 
 use crate::shared::configs::{Changes, warn_of_ignored_changes};
 use crate::shared::connection::Connection;
@@ -32,9 +32,13 @@ impl Alter {
             change::alter(&admin, &self.topics, &changes, true, &mut Vec::new()).await?;
         }
         if self.preview.is_wanted() {
+            let shown = existing(&client, &self.topics).await?;
             let altered = Vec::from_iter(self.topics.iter().map(|name| (name.clone(), changes.clone())));
             lost.extend(losses::of_alterations(&client, &altered).await?.into_iter().flatten());
             self.preview.show(&lost)?;
+            if !is_dry_run {
+                losses::check_not_replaced(&admin, &shown).await?;
+            }
         }
         with_notes(async |notes| change::alter(&admin, &self.topics, &changes, is_dry_run, notes).await).await?;
         warn_of_ignored_changes(&changes);

@@ -91,7 +91,8 @@ impl Reset {
     /// As in Kafka, the current offsets of a new group are the ends of the logs.
     async fn create(&self, client: &Client, id: &str, topics: &[Selection]) -> Result<Moves, Failure> {
         let (to, topics) = (if self.to_current { Position::Latest } else { self.position() }, topics.to_vec());
-        let seek = Seek { group: id.to_owned(), to, topics, dry_run: !self.execute, live: false, share: false };
+        let (group, dry_run) = (id.to_owned(), !self.execute);
+        let seek = Seek { group, to, topics, dry_run, is_strict: false, live: false, share: false };
         with_notes(async |notes| seek.run(client, &Commands::default(), notes).await).await
     }
 
