@@ -1,4 +1,4 @@
-"""Headless Chromium, operated by keyboard only."""
+"""Headless Chromium in a zone other than UTC, operated by keyboard only."""
 
 import atexit
 import contextlib
@@ -14,6 +14,20 @@ from selenium.webdriver import Keys
 
 from tests.console.nodes import until
 
+ZONE = "Europe/Berlin"
+# The words in tables that lie on more than one line. Longer ones may break.
+BROKEN_WORDS = """
+    const [walker, range, broken] = [document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT), new Range(), []];
+    for (let node; (node = walker.nextNode()); ) {
+        for (const word of node.parentElement.closest('table') ? node.data.matchAll(/\\S+/g) : []) {
+            range.setStart(node, word.index);
+            range.setEnd(node, word.index + word[0].length);
+            const boxes = [...range.getClientRects()];
+            if (word[0].length <= 64 && boxes.some((box) => box.top >= boxes[0].bottom - 1)) broken.push(word[0]);
+        }
+    }
+    return broken;"""
+
 
 @functools.cache
 def shared_browser():
@@ -26,10 +40,11 @@ class Browser:
         options.binary_location = shutil.which("chromium")
         options.accept_insecure_certs = True
         options.set_capability("goog:loggingPrefs", {"browser": "SEVERE"})
-        for flag in ["headless", "no-sandbox", "disable-gpu", "disable-dev-shm-usage", "no-proxy-server", "window-size=1360,1000"]:
+        for flag in ["headless", "no-sandbox", "disable-gpu", "disable-dev-shm-usage", "no-proxy-server", "window-size=1280,1000"]:
             options.add_argument(f"--{flag}")
         options.add_argument("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
         self.driver = webdriver.Chrome(options, webdriver.ChromeService(shutil.which("chromedriver")))
+        self.driver.execute_cdp_cmd("Emulation.setTimezoneOverride", {"timezoneId": ZONE})
         self.run = self.driver.execute_script
         atexit.register(self.driver.quit)
 
@@ -108,7 +123,7 @@ class Browser:
         return self.run(script, selector)
 
     def check(self, name):
-        """Fails after a script error, a policy violation or injected markup. Saves screenshots to $CONSOLE_SHOTS."""
+        """Fails after a script error, a policy violation, injected markup or a broken word. Saves screenshots to $CONSOLE_SHOTS."""
         log = self.driver.get_log("browser")
         errors = [entry for entry in log if not (entry["source"] == "network" and "/api/v1/" in entry["message"])]
         assert not errors, errors
@@ -116,6 +131,7 @@ class Browser:
         text = self.text()
         assert not any(word in text for word in ["undefined", "NaN", "[object"]), text
         assert self.run("return document.documentElement.scrollWidth <= innerWidth"), "the page is wider than the window"
+        assert self.run("return innerWidth") < 800 or not (broken := self.run(BROKEN_WORDS)), broken
         for scheme in ["dark", "light"] if "CONSOLE_SHOTS" in os.environ else []:
             self.driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": [{"name": "prefers-color-scheme", "value": scheme}]})
             self.driver.save_screenshot(f"{os.environ['CONSOLE_SHOTS']}/{name}-{scheme}.png")

@@ -202,6 +202,9 @@ class Login(unittest.TestCase):
         page.confirm("Delete")
         until(lambda: not can_read("second secret"))
         self.assertNotRegex(node.log.read_text() + page.text(), "(first|second) secret")
+        page.press("Delete user admin")
+        page.see("This is your own user", within="dialog")
+        page.confirm("Close")
         page.press("Log out")
         # The page opens without the rights after two seconds, and leaves the denied address when they arrive.
         page.run(HOLD_RIGHTS)

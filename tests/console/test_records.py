@@ -146,7 +146,8 @@ class Records(unittest.TestCase):
             node.cli("topic", "produce", "old", partition, stdin="x\n" * 10)
         self.assertEqual(node.status("topic/trim", {"topic": "old", "to": "latest", "topic_id": "another"}), 409)
         planned = node.api("topic/trim", {"topic": "old:1", "to": 3, "dry_run": True})
-        self.assertEqual(json.loads(node.paste(planned["command"] + " --format json")), planned["data"])
+        resolved = {"topic_id": node.api("topic/describe", topic="old")["data"][0]["id"], "time_ms": None}
+        self.assertEqual([one | resolved for one in json.loads(node.paste(planned["command"] + " --format json"))], planned["data"])
         page.open(node, "topics", "old")
         page.press("Delete records")
         page.type(to="11")

@@ -88,6 +88,17 @@ class OwnRegistry(unittest.TestCase):
         originals = values(consume(self.node, "orders"))
         self.assertEqual(values(consume(self.node, "copy")), originals[:2] + originals[3:])
 
+    def test_a_download_has_the_json_that_the_page_shows(self):
+        page = shared_browser()
+        page.open(self.node, "topics", "orders")
+        page.see("first")
+        page.press("Download")
+        page.see("--decode", within="dialog .command")
+        first, _, _, broken, _ = saved = [json.loads(line) for line in page.download("Download", "orders.jsonl").splitlines()]
+        self.assertEqual((first["key"], first["payload"]), ("first", {"id": LARGEST, "note": MARKUP}))
+        self.assertIn("do not fit", broken["payload_error"])
+        self.assertEqual(json.loads(self.paste(page.text("dialog .command code") + " | sed -n 1p")), saved[0])
+
     def test_json_is_encoded_as_its_command_does(self):
         self.node.cli("topic", "create", "encoded", "-p1")
         order = {"topic": "encoded", "value_schema": "orders-value", "value": json.dumps({"id": LARGEST, "note": "", "address": None})}

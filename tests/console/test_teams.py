@@ -13,7 +13,7 @@ from tests.console.browser import shared_browser
 from tests.console.nodes import commit, start_cluster, until
 
 TOPIC_ACTIONS = ["Delete topic", "Delete records", "Add partitions", "Produce a record"]
-TABS = ["Records", "Partitions", "Consumers", "Schemas", "Configuration", "Retention"]
+TABS = ["Records", "Partitions", "Consumers", "Clients", "Schemas", "Configuration", "Retention"]
 
 
 def encode(data):
@@ -80,14 +80,26 @@ class Teams(unittest.TestCase):
         self.assertLessEqual({"Delete group", "Reset offsets", "Pause"}, set(self.visit(page, "groups/shop.billing", "Committed")))
         for path in ["topics/shop.orders/consumers", "topics/shop.orders/retention", "groups", "schemas", "transactions"]:
             self.visit(page, path, "ann")
+        self.visit(page, "topics/shop.orders/clients", "Writer")
         self.assert_no_denial("ann")
+
+    def test_an_owner_sees_its_full_limit(self):
+        self.node.cli(*"limit set shop --prefix shop. --partitions 50 --bytes 1".split())
+        self.addCleanup(self.node.cli, *"limit delete shop".split())
+        page = self.sign_on("amy", "shop")
+        self.visit(page, "topics", "Limit shop is full")
+        self.assertNotIn("Healthy", page.text())
+        self.visit(page, "topics/shop.orders", "of 1 B Full: records are refused")
+        page.press("Produce a record")
+        page.see("its limit shop is full", within="dialog")
+        self.assert_no_denial("amy")
 
     def test_a_viewer_is_offered_no_change_and_no_record(self):
         page = self.sign_on("bob", "viewers")
         offered = set()
         for path, text in {"topics": "shop.orders", "topics/shop.orders": "End offset", "topics/shop.orders/schemas": "no subjects", "schemas": "No subjects", "groups/shop.billing": "Committed"}.items():
             offered.update(self.visit(page, path, text))
-        hidden = {*TOPIC_ACTIONS, "Records", "Configuration", "Retention", "Create topic", "Register a schema", "Delete group", "Reset offsets", "Pause"}
+        hidden = {*TOPIC_ACTIONS, "Records", "Clients", "Configuration", "Retention", "Create topic", "Register a schema", "Delete group", "Reset offsets", "Undo reset", "Pause"}
         self.assertEqual(offered & hidden, set())
         self.assertIn("Partitions", offered)
         self.assert_no_denial("bob")

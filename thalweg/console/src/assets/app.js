@@ -1,7 +1,7 @@
 // The frame: login, navigation, theme and keyboard shortcuts.
 
 import { TOKEN, get, post } from "./api.js";
-import { address, button, dialog, empty, failure, field, fill, h, heading, input, muted, svg, toasts } from "./dom.js";
+import { address, button, dialog, empty, failure, field, fill, h, heading, input, muted, remedies, svg, toasts } from "./dom.js";
 import { access } from "./pages/access.js";
 import { brokers } from "./pages/brokers.js";
 import { groups } from "./pages/groups.js";
@@ -13,6 +13,7 @@ import { schemas } from "./pages/schemas.js";
 import { topics } from "./pages/topics.js";
 import { transactions } from "./pages/transactions.js";
 import { leavePage } from "./panel.js";
+import { remedy } from "./remedies.js";
 import { briefly, cluster, may } from "./rights.js";
 
 /** @type {{path: string, name: string, key: string, page: (...path: string[]) => Child, icon: string, needs?: keyof Rights}[]} */
@@ -172,6 +173,7 @@ function onKey(event) {
   event.preventDefault();
 }
 
+remedies.of = remedy;
 addEventListener("keydown", onKey);
 addEventListener("hashchange", showPage);
 addEventListener("session-ended", () => main.isConnected && showLogin());

@@ -96,9 +96,12 @@ export function heading(title, actions, section) {
   return h("header", "heading", above, h("h1", "", title), h("div", "actions", actions));
 }
 
+/** Gives the page's own control for a suggested command. The frame sets it, because it needs the pages. @type {{of: (command: string) => Child}} */
+export const remedies = { of: () => null };
+
 /** A message of the command line, with its `commands` as code. @param {string} text */
-export function prose(text) {
-  return sentence(text).split(/`(thalweg [^`]*)`/).map((part, i) => (i % 2 ? h("code", "", part) : part));
+export function prose(text, hasControls = true) {
+  return sentence(text).split(/`(thalweg [^`]*)`/).map((part, i) => (i % 2 ? [h("code", "", part), hasControls && remedies.of(part)] : part));
 }
 
 /** @param {string[]} texts */
@@ -106,7 +109,7 @@ export const notices = (texts) => texts.map((text) => h("p", "notice warn", pros
 
 /** @param {Tone} tone @param {Fault} fault */
 export const fault = (tone, { problem, effects = [], remedy }) =>
-  h("div", `fault ${tone}`, h("strong", "", prose(problem)), effects.map((effect) => h("div", "", prose(effect))), h("p", "", prose(remedy)));
+  h("div", `fault ${tone}`, h("strong", "", prose(problem, false)), effects.map((effect) => h("div", "", prose(effect))), h("p", "", prose(remedy)));
 
 /** @param {unknown} error */
 export function failure(error) {
@@ -141,7 +144,7 @@ export const toasts = h("div", { className: "toasts", role: "status" });
 
 /** @param {string} text */
 export function toast(text) {
-  const line = h("p", "", prose(text));
+  const line = h("p", "", prose(text, false));
   toasts.append(line);
   setTimeout(() => line.remove(), 3_000 + 50 * text.length);
 }

@@ -1,7 +1,7 @@
 // Data that refreshes itself, and the cards that show it.
 
 import { ApiError, get } from "./api.js";
-import { command, failure, fill, h, notices } from "./dom.js";
+import { command, empty, failure, fill, h, notices } from "./dom.js";
 
 let page = new AbortController();
 
@@ -58,6 +58,17 @@ export class Feed {
 
 /** @param {string} title @param {Child[]} content */
 export const card = (title, ...content) => h("section", "card", title && h("h2", "", title), content);
+
+/** While the feed's subject does not exist, this takes the place of the page's content and actions. @param {Feed<keyof Routes>} feed @param {string} title */
+export function missing(feed, title) {
+  const element = h("section", { className: "card missing", hidden: true }, empty(title));
+  feed.listeners.push(() => {
+    const hasAppeared = !element.hidden && Boolean(feed.reply);
+    element.hidden = !(feed.error instanceof ApiError && feed.error.status === 404);
+    if (hasAppeared) dispatchEvent(new Event("changed"));
+  });
+  return element;
+}
 
 /**
  * @template {keyof Routes} R

@@ -35,6 +35,19 @@ export function pager(page, last, turnTo) {
   return (last > 0 || page > 0) && [muted(`Page ${count(page + 1)} of ${count(last + 1)}`), turns];
 }
 
+/** A line breaks only between words, unless one is too long for any column. @param {string | undefined} className @param {Child} content */
+function cell(className, content) {
+  const element = h("td", className ?? "", content);
+  const [walker, texts] = [document.createTreeWalker(element, NodeFilter.SHOW_TEXT), /** @type {Text[]} */ ([])];
+  while (!className && walker.nextNode()) texts.push(/** @type {Text} */ (walker.currentNode));
+  for (const node of texts.filter((one) => !one.parentElement?.closest(".clipped, .nowrap"))) {
+    const parts = node.data.split(/(\s+)/).map((word) => (word.length > WORD_LENGTH_MAX ? h("span", "long", word) : /[-/?|]./.test(word) ? h("span", "word", word) : word));
+    if (parts.some((part) => typeof part !== "string")) node.replaceWith(...parts);
+  }
+  return element;
+}
+
+const WORD_LENGTH_MAX = 64;
 const collator = new Intl.Collator("en", { numeric: true });
 
 export class Table {
@@ -60,7 +73,7 @@ export class Table {
       const found = this.#select(rows, columns);
       const last = Math.max(0, Math.ceil(found.length / this.pageSize) - 1);
       const page = Math.min(this.#page, last);
-      const cells = (/** @type {T} */ row) => columns.map((c) => h("td", c.className ?? "", (c.show ?? c.value)?.(row) ?? NONE));
+      const cells = (/** @type {T} */ row) => columns.map((c) => cell(c.className, (c.show ?? c.value)?.(row) ?? NONE));
       const lines = found.slice(page * this.pageSize, (page + 1) * this.pageSize).map((row) => h("tr", "", cells(row)));
       const head = h("thead", "", h("tr", "", columns.map((column, index) => this.#header(column, index))));
       fill(this.#grid, h("table", "", head, h("tbody", "", lines)), !found.length && empty("Nothing matches the filter"));

@@ -51,12 +51,17 @@ type GroupPartition = Queue & {
   topic: string; partition: number; committed_offset: Int64 | null; log_end_offset: Int64 | null;
   lag: Int64 | null; time_lag_ms: number | null; member: string | null; paused: boolean;
 };
+type Pause = { is_whole_group: boolean };
+/** `is_paused_classic`: its type is consumer only because it is paused. */
+type GroupState = { state: string; type?: string; pause?: Pause | null; is_paused_classic?: boolean };
+/** `time_ms` is the time that the position stands for. */
+type Resolved = { topic: string; topic_id: string | null; partition: number; time_ms: Int64 | null };
 type Diagnosis = { condition: string; is_problem: boolean; summary: string; remedy: string | null; lag: Int64 | null };
 type PauseChange = { stored_offsets: { topic: string; partition: number; offset: Int64 }[] };
-type Group = Queue & {
-  assigned_by: string; assigned_by_reason: string | null; pause: { is_whole_group: boolean } | null; unreleased: { client_id: string }[];
+type Group = Queue & GroupState & {
+  assigned_by: string; assigned_by_reason: string | null; unreleased: { client_id: string }[];
   diagnosis: Diagnosis | null; lag_from_log_start: boolean; lag_incomplete?: true; deleted_unread: Int64;
-  type?: string; state: string; assignor: string; total_lag: Int64; time_lag_ms: number | null; drained_in_ms: number | null;
+  assignor: string; total_lag: Int64; time_lag_ms: number | null; drained_in_ms: number | null;
   keeping_up: boolean; read_rate: number | null; problem?: string | null; partitions: GroupPartition[]; members: Member[];
 };
 type Rebalance = {
@@ -74,7 +79,7 @@ type Link = Copy & {
 type LinkWarning = { kind: string; subject: string; text: string };
 type Right =
   | "describe" | "describe_configs" | "alter" | "alter_configs" | "move" | "create_topic" | "register_schema"
-  | "read" | "write" | "trim" | "delete" | "pause";
+  | "read" | "write" | "trim" | "clients" | "delete" | "pause";
 type Rights = Partial<Record<Right, boolean>>;
 type Acl = Record<"principal" | "permission" | "operation" | "resource_type" | "name" | "pattern" | "host", string>;
 /** In an entity, null is the default and a missing part means all. */
@@ -115,8 +120,13 @@ interface Routes {
   "topic/produce": { partition: number; offset: Int64 };
   "topic/create": { topic: string }[];
   "topic/alter": null;
-  "topic/trim": { partition: number; from: Int64; to: Int64; deleted: Int64 }[];
+  "topic/trim": (Resolved & { from: Int64; to: Int64; deleted: Int64 })[];
   "topic/delete": null;
+  "topic/deleted": {
+    topic: string; id: string; deleted_at_ms: number; expires_at_ms: number; deleted_by: string; deleted_from: string;
+    partitions: number; kept_partitions: number; size_bytes: number; bucket_bytes: number;
+  }[];
+  "topic/undelete": { topic: string; replaced_id: string | null };
   "schema/subjects": { subjects: SubjectSummary[]; matching: number; total: number };
   "schema/subject": {
     topic: string | null; versions: number[]; compatibility: string | null; version: number; id: number; type: string; text: string;
@@ -124,7 +134,7 @@ interface Routes {
   };
   "schema/diff": { hunks: DiffLine[][] };
   "schema/register": { subject: string; version: number | null; id: number | null };
-  "group/list": { group: string; state: string; type: string; diagnosis?: Diagnosis | null; members?: number; lag?: Int64 | null; time_lag_ms?: number | null }[];
+  "group/list": (GroupState & { group: string; diagnosis?: Diagnosis | null; members?: number; lag?: Int64 | null; time_lag_ms?: number | null })[];
   "group/delete": null;
   "group/pause": PauseChange;
   "group/resume": PauseChange;
@@ -135,7 +145,7 @@ interface Routes {
   "group/queue-problems": (Fault & { group: string; is_stopped: boolean })[];
   "group/describe": Group[];
   "group/explain": { rebalances: Rebalance[]; timeline: { age_ms: number; summary: string }[]; journal_age_ms: number };
-  "group/seek": { topic: string; partition: number; from: Int64 | null; to: Int64; delta: Int64 | null }[];
+  "group/seek": (Resolved & { from: Int64 | null; to: Int64; delta: Int64 | null })[];
   "rebalance/plan": {
     plan: { steps: Step[] }; brokers: { broker: number; before: Share; after: Share }[]; stuck: string[]; limits: string[];
     seconds: number; risk: string;
@@ -151,6 +161,10 @@ interface Routes {
     groups: { group: string; is_local: boolean; behind_count: Int64 }[]; waits: { topic: string; reason: string }[];
     poll_age_ms: number | null; missing: LinkWarning[]; warnings: LinkWarning[]; schemas: string;
   };
+  "client/list": {
+    user: string; client_id: string; address: string; library: string; role: "reader" | "writer" | null; bytes_per_second: number;
+    bytes: number; idle_ms: number;
+  }[];
   "txn/list": { transactional_id: string; state: string; producer_id: Int64 }[];
   "txn/describe": {
     state: string; producer_id: Int64; producer_epoch: number; timeout_ms: number; open_ms: number | null;

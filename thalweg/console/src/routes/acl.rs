@@ -22,11 +22,18 @@ pub(super) async fn add(call: &mut Call) -> Result<Reply> {
     let acls = selection.new_acls().map_err(ApiError::invalid)?;
     notes.extend(acl::lockouts(&acls));
     notes.extend(acl::unread_groups(&call.admin(), &acls).await);
-    if !is_dry_run {
+    if is_dry_run {
+        check_authorizer(call).await?;
+    } else {
         call.admin().create_acls(&acls).await.map_err(Failure::from)?;
         notes.push(format!("added {} ACL(s)", acls.len()));
     }
     Ok(line.reply_list(acls.iter().map(acl::AclView::of), notes))
+}
+
+async fn check_authorizer(call: &Call) -> Result<()> {
+    let filter = AclFilter { resource_type: Some(ResourceType::Cluster), ..AclFilter::default() };
+    Ok(call.admin().acls(&filter).await.map(drop).map_err(Failure::from)?)
 }
 
 pub(super) async fn delete(call: &mut Call) -> Result<Reply> {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use thalweg_admin::Notes;
-use thalweg_admin::broker::drain;
+use thalweg_admin::broker::{check_registered, drain};
 
 use super::flags;
 use crate::call::{Call, Reply};
@@ -13,7 +13,9 @@ pub(super) async fn drain(call: &mut Call) -> Result<Reply> {
     let is_dry_run = call.parameters.finish_with_dry_run()?;
     let id = flags::value("<BROKER>", &broker, parse_id)?;
     let (admin, mut notes) = (call.admin(), Notes::new());
-    if !is_dry_run {
+    if is_dry_run {
+        check_registered(&admin.placement().await?, id)?;
+    } else {
         let moves = drain::start(&admin, id, &mut notes).await?;
         if moves.steps.is_empty() {
             drain::is_empty(&admin, id, &mut notes).await?;
@@ -28,7 +30,9 @@ pub(super) async fn undrain(call: &mut Call) -> Result<Reply> {
     let broker = call.parameters.required("broker")?;
     let is_dry_run = call.parameters.finish_with_dry_run()?;
     let (id, mut notes) = (flags::value("<BROKER>", &broker, parse_id)?, Notes::new());
-    if !is_dry_run {
+    if is_dry_run {
+        check_registered(&call.admin().placement().await?, id)?;
+    } else {
         drain::stop(&call.admin(), id, &mut notes).await?;
     }
     Ok(call.command("broker/undrain", Some(&broker)).reply(Value::Null, notes))

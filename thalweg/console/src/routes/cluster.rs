@@ -121,7 +121,8 @@ pub(super) async fn set_config(call: &mut Call) -> Result<Reply> {
     line.option("--unset", unset);
     line.option("--broker", broker);
     // A dialog sends a dry run for each unfinished value, and validating a bucket's URL would contact it.
-    if is_dry_run && !losses::concerns_defaults(&changes) {
+    let sets_bucket = changes.iter().any(|change| matches!(change, ConfigChange::Set(key, _) if key == BUCKET_KEY));
+    if is_dry_run && sets_bucket && !losses::concerns_defaults(&changes) {
         return Ok(line.reply_losses(&[], Notes::new()));
     }
     let notes = config::change(&call.link.client, broker, &changes, is_dry_run).await?;
@@ -130,3 +131,5 @@ pub(super) async fn set_config(call: &mut Call) -> Result<Reply> {
     }
     Ok(line.reply_losses(&losses::of_defaults(&call.link.client, broker, &changes).await?, notes))
 }
+
+const BUCKET_KEY: &str = "remote.storage.url";

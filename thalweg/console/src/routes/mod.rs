@@ -4,7 +4,9 @@
 
 mod acl;
 mod broker;
+mod client;
 mod cluster;
+mod deleted;
 mod flags;
 mod group;
 mod link;
@@ -12,6 +14,7 @@ mod quota;
 mod rebalance;
 mod records;
 mod schema;
+mod shown;
 mod topic;
 mod txn;
 mod user;
@@ -58,7 +61,7 @@ async fn live_brokers(call: &Call) -> Result<Metadata> {
     Ok(call.link.client.fetch_brokers().await?)
 }
 
-static ROUTES: [Route; 58] = [
+static ROUTES: [Route; 61] = [
     route(Method::GET, "cluster/health", |call| Box::pin(cluster::health(call))),
     route(Method::GET, "cluster/brokers", |call| Box::pin(cluster::brokers(call))),
     route(Method::GET, "cluster/coordinators", |call| Box::pin(cluster::coordinators(call))),
@@ -79,6 +82,8 @@ static ROUTES: [Route; 58] = [
     route(Method::POST, "topic/add-partitions", |call| Box::pin(topic::add_partitions(call))),
     route(Method::POST, "topic/trim", |call| Box::pin(topic::trim(call))),
     route(Method::POST, "topic/delete", |call| Box::pin(topic::delete(call))),
+    route(Method::GET, "topic/deleted", |call| Box::pin(deleted::list(call))),
+    route(Method::POST, "topic/undelete", |call| Box::pin(deleted::undelete(call))),
     route(Method::GET, "schema/subjects", |call| Box::pin(schema::subjects(call))),
     route(Method::GET, "schema/subject", |call| Box::pin(schema::subject(call))),
     route(Method::GET, "schema/diff", |call| Box::pin(schema::diff(call))),
@@ -103,6 +108,7 @@ static ROUTES: [Route; 58] = [
     route(Method::POST, "broker/undrain", |call| Box::pin(broker::undrain(call))),
     route(Method::GET, "link/list", |call| Box::pin(link::list(call))),
     route(Method::GET, "link/status", |call| Box::pin(link::status(call))),
+    route(Method::GET, "client/list", |call| Box::pin(client::list(call))),
     route(Method::GET, "txn/list", |call| Box::pin(txn::list(call))),
     route(Method::GET, "txn/describe", |call| Box::pin(txn::describe(call))),
     route(Method::GET, "user/list", |call| Box::pin(user::list(call))),
@@ -148,7 +154,7 @@ mod tests {
 
     #[test]
     fn every_route_is_documented_with_its_parameters() {
-        assert_eq!(parameters_of("group/seek"), ["group", "to", "topic", "live", "share"]);
+        assert_eq!(parameters_of("group/seek"), ["group", "to", "topic", "live", "share", "undo", "offsets"]);
         assert!(parameters_of("acl/add").contains(&"transactional_id".to_owned()));
         let manual = include_str!("../../../../docs/reference/http-api.md");
         for route in &ROUTES {

@@ -47,7 +47,7 @@ pub(super) async fn set(call: &mut Call) -> Result<Reply> {
     }
     LIMIT_FLAGS.into_iter().zip(given).for_each(|(flag, texts)| line.option(flag, texts));
     if is_dry_run {
-        return Ok(line.reply_empty());
+        return Ok(line.reply(Value::Null, quota::overwritten(&call.admin(), &entity, limits).await));
     }
     Ok(line.reply(Value::Null, quota::set(&call.admin(), &entity, limits).await?))
 }
@@ -58,6 +58,7 @@ pub(super) async fn delete(call: &mut Call) -> Result<Reply> {
     let is_named = [parameters.switch("produce")?, parameters.switch("fetch")?, parameters.switch("request_time")?];
     LIMIT_FLAGS.into_iter().zip(is_named).for_each(|(flag, is_named)| line.switch(flag, is_named));
     if parameters.finish_with_dry_run()? {
+        quota::find_to_delete(&call.admin(), &entity, is_named, &call.commands()).await?;
         return Ok(line.reply_empty());
     }
     Ok(line.reply(Value::Null, quota::delete(&call.admin(), &entity, is_named, &call.commands()).await?))

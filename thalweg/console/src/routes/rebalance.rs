@@ -27,7 +27,13 @@ pub(super) async fn apply(call: &mut Call) -> Result<Reply> {
     let mut plan: PlanFile = serde_json::from_value(call.parameters.value("plan"))
         .map_err(|error| ApiError::invalid(format!("plan: {error}")))?;
     let mut notes = Notes::new();
-    if !call.parameters.finish_with_dry_run()? {
+    if call.parameters.finish_with_dry_run()? {
+        let report = call.admin().placement().await?;
+        plan.check(&report.cluster_id)?;
+        if report.plan.is_some() && !plan.steps.is_empty() {
+            return Err(Failure::failed("another plan is under way; wait for it, or cancel it").into());
+        }
+    } else {
         plan.start(&call.admin(), &mut notes).await?;
     }
     let mut line = call.command("rebalance/apply", None);
@@ -43,9 +49,15 @@ pub(super) async fn status(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) async fn cancel(call: &mut Call) -> Result<Reply> {
-    let mut notes = Notes::new();
-    if !call.parameters.finish_with_dry_run()? {
-        rebalance::cancel(&call.admin(), &mut notes).await?;
+    let (id, mut notes) = (call.parameters.parsed::<u64>("plan")?, Notes::new());
+    if call.parameters.finish_with_dry_run()? {
+        let report = call.admin().placement().await?;
+        if !report.plan.as_ref().is_some_and(|plan| id.is_none_or(|id| id == plan.id)) {
+            return Err(Failure::failed("the plan is not under way").into());
+        }
+        notes = rebalance::restart_warnings(&report);
+    } else {
+        rebalance::cancel(&call.admin(), id, &mut notes).await?;
     }
     Ok(call.command("rebalance/cancel", None).reply(Value::Null, notes))
 }

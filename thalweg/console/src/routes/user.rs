@@ -7,7 +7,7 @@ use thalweg_common::password_file::outer_spaces_warning;
 
 use crate::call::{Call, Reply};
 use crate::command_line::CommandLine;
-use crate::error::Result;
+use crate::error::{ApiError, Result};
 
 pub(super) async fn list(call: &mut Call) -> Result<Reply> {
     call.parameters.finish()?;
@@ -19,6 +19,12 @@ pub(super) async fn create(call: &mut Call) -> Result<Reply> {
     let (name, password) = (call.parameters.required("user")?, call.parameters.text("password")?);
     let is_dry_run = call.parameters.finish_with_dry_run()?;
     user::check_name(&name)?;
+    // Kafka's request for users has no dry run.
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
+        return Err(ApiError::invalid(format!(
+            "a user's name has 1 to {NAME_BYTES_MAX} bytes and no control characters"
+        )));
+    }
     user::check_absent(&call.admin(), &name, &call.commands()).await?;
     let line = command(call, "user/create", &name);
     if is_dry_run {
@@ -38,12 +44,18 @@ pub(super) async fn set_password(call: &mut Call) -> Result<Reply> {
     let mut line = command(call, "user/set-password", &name);
     line.switch("--close-connections", closes_connections);
     if is_dry_run {
-        return Ok(line.reply_empty());
+        return Ok(line.reply(Value::Null, Vec::from_iter(own_user_warning(call, &name, "with the new password"))));
     }
     let password = password.unwrap_or_default();
     user::check_password(&password)?;
     let grace = call.admin().replace_password(&name, &password, user::DEFAULT_ITERATIONS, closes_connections).await;
     Ok(reply(&line, user::replacement_notes(&name, grace.map_err(Failure::from)?), &password))
+}
+
+fn own_user_warning(call: &Call, name: &str, way_back: &str) -> Option<String> {
+    // A login by an access token needs no stored user.
+    let is_own = call.schemas.user.as_deref() == Some(name) && call.schemas.groups.is_none();
+    is_own.then(|| format!("This is your own user. Your session ends, and you can log in again only {way_back}."))
 }
 
 fn command(call: &Call, verb: &'static str, name: &str) -> CommandLine {
@@ -60,8 +72,14 @@ fn reply(line: &CommandLine, mut notes: Notes, password: &str) -> Reply {
 pub(super) async fn delete(call: &mut Call) -> Result<Reply> {
     let name = call.parameters.required("user")?;
     let notes = match call.parameters.finish_with_dry_run()? {
-        true => user::deletion_warnings(&name),
+        true => {
+            user::check_present(&call.admin(), &name, &call.commands()).await?;
+            own_user_warning(call, &name, "as another user").into_iter().chain(user::deletion_warnings(&name)).collect()
+        }
         false => user::delete(&call.admin(), &name, &call.commands()).await?,
     };
     Ok(call.command("user/delete", Some(&name)).reply(Value::Null, notes))
 }
+
+/// As the coordinators check it.
+const NAME_BYTES_MAX: usize = 255;

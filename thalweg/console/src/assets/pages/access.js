@@ -27,7 +27,7 @@ function users() {
 }
 
 /** Without a `user`, creates one. @param {string} [user] */
-function setPassword(user) {
+export function setPassword(user) {
   const secret = (/** @type {string} */ name) => input(name, { type: "password", required: true, autocomplete: "new-password" });
   const [password, again] = [secret("password"), secret("confirm")];
   password.oninput = again.oninput = () => again.setCustomValidity(again.value === password.value ? "" : "The passwords differ");

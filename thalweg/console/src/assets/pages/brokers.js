@@ -1,6 +1,6 @@
 // The list of brokers, and one broker's configuration.
 
-import { act, notesOnly } from "../action.js";
+import { act } from "../action.js";
 import { badge, checkbox, field, h, heading, input, link, mono, select } from "../dom.js";
 import { NONE, bytes, sentence } from "../format.js";
 import { Feed, panel } from "../panel.js";
@@ -58,6 +58,5 @@ function edit(broker, { name, value, source }) {
       checkbox("unset", "Remove the value that was set at run time"),
     ],
     parameters: (form) => ({ ...change(name, form), broker: form.scope === one ? broker : undefined }),
-    preview: notesOnly,
   });
 }

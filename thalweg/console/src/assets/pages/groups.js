@@ -1,10 +1,12 @@
 // The list of groups, and one group's diagnosis, lag, members, rebalances and timeline.
 
-import { act, notesOnly } from "../action.js";
+import { act } from "../action.js";
+import { get } from "../api.js";
 import { address, badge, button, checkbox, empty, fault, field, fill, h, heading, input, link, muted, notices, prose, select, stats, toast } from "../dom.js";
 import { NONE, compact, count, plural, rate, sentence, span } from "../format.js";
-import { Feed, card, panel } from "../panel.js";
+import { Feed, card, missing, panel } from "../panel.js";
 import { plot, timeCeiling } from "../plot.js";
+import { TIME_HINT, resolvedTime, shownOffsets, zoned } from "../position.js";
 import { Permit } from "../rights.js";
 import { Table, controls, figure, offset, text } from "../table.js";
 
@@ -20,14 +22,15 @@ export function groups(group) {
     resume.hidden = !data?.pause;
   });
   const actions = [
-    permit.only("delete", button("Delete group", () => remove(group))),
-    permit.only("read", button("Reset offsets", () => seek(group, feed.reply?.data[0]))),
+    permit.only("delete", button("Delete group", () => removeGroup(group))),
+    permit.only("read", button("Reset offsets", () => seek(group))),
+    permit.only("read", button("Undo reset", () => undoReset(group))),
     permit.only("pause", pause),
     permit.only("pause", resume),
   ];
   const history = new Feed("group/explain", { group, count: "20" });
   const columns = h("div", "columns", members(group, feed, permit), rebalances(feed, history));
-  return [heading(group, actions, "groups"), queueProblems(group), diagnosis(feed), lag(group, feed, history), partitions(feed), columns, timeline(history)];
+  return [heading(group, actions, "groups"), missing(feed, `Group ${group} does not exist`), queueProblems(group), diagnosis(feed), lag(group, feed, history), partitions(feed), columns, timeline(history)];
 }
 
 /** @param {Feed<"group/describe">} feed */
@@ -65,7 +68,7 @@ export function groupProblems() {
     const { total, groups: first } = feed.reply?.data ?? { total: 0, groups: [] };
     element.hidden = total === 0;
     const entry = (/** @type {typeof first[0]} */ { group, diagnosis: found }) =>
-      h("div", "fault warn", h("strong", "", link("groups", group), ": ", prose(found.summary)), h("p", "", prose(found.remedy ?? "")));
+      h("div", "fault warn", h("strong", "", link("groups", group), ": ", prose(found.summary, false)), h("p", "", prose(found.remedy ?? "")));
     const rest = h("a", { href: address("groups") }, `${plural(total - first.length, "more group")} with a problem`);
     fill(faults, first.map(entry), total > first.length && h("div", "fault plain", rest));
   });
@@ -85,14 +88,20 @@ export function queueProblems(group) {
   return element;
 }
 
-/** @param {{state: string}} group */
-const state = (group) => badge(group.state === "Stable" ? "good" : group.state === "Empty" ? "plain" : "warn", group.state);
+/** @param {GroupState} group */
+const stateName = (group) => (group.pause ? (group.pause.is_whole_group ? "Paused" : "Partly paused") : group.state);
+
+/** @param {GroupState} group */
+const state = (group) => badge(stateName(group) === "Stable" ? "good" : stateName(group) === "Empty" ? "plain" : "warn", stateName(group));
+
+/** @param {GroupState} group */
+const typeName = (group) => (group.is_paused_classic ? "Classic" : sentence(group.type ?? "classic"));
 
 /** @type {import("../table.js").Column<Routes["group/list"][0]>[]} */
 export const GROUP_COLUMNS = [
   text("Group", (row) => row.group, (row) => link("groups", row.group)),
-  text("State", (row) => row.state, state),
-  text("Type", (row) => sentence(row.type)),
+  text("State", stateName, state),
+  text("Type", typeName),
 ];
 
 /** A lag of 0 says nothing while the offsets lie outside the log. @param {Routes["group/list"][0]} row */
@@ -131,8 +140,8 @@ function lag(group, feed, history) {
       notices(data.problem ? [data.problem] : []),
       notices(data.unreleased.length ? [`${plural(data.unreleased.length, "member")} may still be reading paused partitions`] : []),
       stats({
-        State: data.pause ? badge("warn", data.pause.is_whole_group ? "Paused" : "Partly paused") : state(data),
-        Type: sentence(data.type ?? "classic"),
+        State: state(data),
+        Type: typeName(data),
         Assignor: data.assignor || NONE,
         ...(data.assigned_by_reason ? { "Assigned by": h("span", { title: `Because ${data.assigned_by_reason}` }, sentence(data.assigned_by)) } : {}),
         "Lag in records": data.partitions.every((one) => one.lag === null) ? NONE : `${data.lag_from_log_start ? "Up to " : ""}${count(data.total_lag)}${data.lag_incomplete ? " (incomplete)" : ""}`,
@@ -198,12 +207,12 @@ function members(group, feed, permit) {
   const load = figure("Load", (row) => row.load_bytes_per_second, rate);
   const render = (/** @type {Group[]} */ [data]) =>
     table.show(data.members, [
-      text("Client", (row) => row.client, (row) => [h("div", "", row.client), h("small", "", row.instance ?? row.member)]),
+      text("Client", (row) => row.client, (row) => [clipped(row.client), h("small", "", clipped(row.instance ?? row.member))]),
       text("Host", (row) => row.host, (row) => h("span", "mono nowrap", row.host.replace(/^\//, ""))),
       figure("Partitions", (row) => Object.values(row.assignment ?? {}).flat().length),
       ...(data.members.some((row) => typeof row.load_bytes_per_second === "number") ? [load] : []),
       ...(data.type === "streams" ? tasks : []),
-      controls((row) => permit.only("read", button("Remove", () => removeMember(group, row), "quiet", `Remove ${row.instance ?? row.member}`))),
+      controls((row) => permit.only("read", button("Remove", () => removeMember(group, row.member, row), "quiet", `Remove ${row.instance ?? row.member}`))),
     ]);
   return panel("Members", feed, render, { isSecondary: true });
 }
@@ -233,70 +242,85 @@ function rebalances(feed, history) {
   return element;
 }
 
-/** @param {string} group @param {Group | undefined} described */
-function seek(group, described) {
-  const table = new Table({ pageSize: 8 });
-  const memberCount = described?.members.length ?? 0;
+/** @param {string} group @param {{to?: string, topic?: string, isLive?: boolean}} [given] the values that the form starts with */
+export function seek(group, { to = "earliest", topic = "", isLive = false } = {}) {
+  const fields = h("div", "row", [
+    field("Move to", input("to", { required: true, value: to }), `latest, 123, -10, 15m, or ${TIME_HINT}`),
+    field("Topic", input("topic", { placeholder: "All", value: topic }), "orders, or orders:0,3 for some partitions"),
+  ]);
+  moveOffsets(group, { title: `Reset the offsets of ${group}?`, verb: "Reset", fields, isLive, target: (form) => ({ to: zoned(form.to), topic: form.topic }) });
+}
+
+/** @param {string} group */
+function undoReset(group) {
+  const fields = h("p", "", "The offsets return to where they were before the last reset. A second undo reverts the first.");
+  moveOffsets(group, { title: `Undo the last reset of ${group}?`, verb: "Undo", fields, isLive: false, target: () => ({ undo: true }) });
+}
+
+/**
+ * @param {string} group
+ * @param {{title: string, verb: string, fields: Child, isLive: boolean, target: (form: Record<string, string | undefined>) => Values}} change
+ */
+function moveOffsets(group, { title, verb, fields, isLive, target }) {
+  const [table, live] = [new Table({ pageSize: 8 }), checkbox("live", "Interrupt the running members to apply the new offsets (--live)", isLive)];
+  live.hidden = !isLive;
+  get("group/describe", { group }).then(({ data: [{ type, members: all }] }) => (live.hidden &&= !all.length || type === "share" || type === "streams"), () => (live.hidden = false));
   act("group/seek", {
-    title: `Reset the offsets of ${group}?`,
-    verb: "Reset",
+    title,
+    verb,
     isDestructive: true,
-    content: [
-      h("div", "row", [
-        field("Move to", input("to", { required: true, value: "earliest" }), "latest, 123, -10, 15m, or 2026-01-31T12:00Z"),
-        field("Topic", input("topic", { placeholder: "All" }), "orders, or orders:0,3 for some partitions"),
-      ]),
-      memberCount > 0 && described?.type !== "share" && described?.type !== "streams" && checkbox("live", `Interrupt ${plural(memberCount, "running member")} to apply the new offsets`),
-    ],
-    parameters: (form) => ({ ...form, group, live: Boolean(form.live) }),
-    preview: (moves) =>
+    content: [fields, live],
+    parameters: (form, shown) => ({ ...target(form), group, live: Boolean(form.live), offsets: shown && shownOffsets(shown.map((move) => ({ ...move, offset: move.to }))) }),
+    preview: (moves) => [
+      resolvedTime(moves),
       table.show(moves, [
         text("Partition", (row) => `${row.topic}-${row.partition}`),
         offset("From", (row) => row.from),
-        offset("To", (row) => row.to),
+        offset("To", (row) => (row.to < 0 ? null : row.to)),
         figure("Effect", (row) => row.delta, (delta) => (!delta ? NONE : delta > 0 ? `skips ${count(delta)}` : `rereads ${count(-delta)}`)),
       ]),
-    done: (moves) => toast(`Reset the offsets of ${plural(moves.length, "partition")}`),
+    ],
+    done: (moves) => toast(`Moved the offsets of ${plural(moves.length, "partition")}`),
   });
 }
 
 /** @param {string} group @param {boolean} isResume */
-function changePause(group, isResume) {
+export function changePause(group, isResume, topic = "") {
   const [table, verb, none] = [new Table({ pageSize: 8 }), isResume ? "Resume" : "Pause", "not set"];
   act(isResume ? "group/resume" : "group/pause", {
     title: `${verb} ${group}?`,
     verb,
     content: h("div", "row", [
-      field("Topic", input("topic", { placeholder: "All" }), "orders, or orders:0,3 for some partitions"),
+      field("Topic", input("topic", { placeholder: "All", value: topic }), "orders, or orders:0,3 for some partitions"),
       field("Unread from", select("unread_from", [none, "earliest", "latest"], none), "Where partitions without an offset start"),
     ]),
-    parameters: (form) => ({ ...form, group, unread_from: form.unread_from === none ? undefined : form.unread_from }),
+    parameters: (form, shown) => ({ ...form, group, unread_from: form.unread_from === none ? undefined : form.unread_from, offsets: shown && shownOffsets(shown.stored_offsets) }),
     preview: ({ stored_offsets: stored }) =>
       stored.length > 0 && table.show(stored, [text("Partition", (row) => `${row.topic}-${row.partition}`), offset("First offset", (row) => row.offset)]),
   });
 }
 
-/** @param {string} group @param {Member} member */
-function removeMember(group, { member, instance, client, host }) {
+/** @param {string} group @param {string} member @param {Member} [described] */
+export function removeMember(group, member, described) {
   act("group/remove-member", {
-    title: `Remove ${instance ?? member}?`,
+    title: `Remove ${described?.instance ?? member}?`,
     verb: "Remove",
     isDestructive: true,
-    content: h("p", "", `The other members of ${group} get the partitions of ${client} from ${host.replace(/^\//, "")}.`),
+    content: null,
+    preview: (found) => found.map(({ client, host }) => h("p", "", `The other members of ${group} get the partitions of ${client} from ${host.replace(/^\//, "")}.`)),
     parameters: () => ({ group, member }),
     done: (removed) => toast(`Removed ${plural(removed.length, "member")}`),
   });
 }
 
 /** @param {string} group */
-function remove(group) {
+export function removeGroup(group) {
   act("group/delete", {
     title: `Delete ${group}?`,
     verb: "Delete",
     isDestructive: true,
     content: h("p", "", "This cannot be undone."),
     parameters: () => ({ group }),
-    preview: notesOnly,
     done: () => location.assign(address("groups")),
   });
 }

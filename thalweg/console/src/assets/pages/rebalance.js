@@ -16,15 +16,21 @@ export function rebalance() {
       ? button("Undrain", () => undrain(broker), "quiet", `Undrain broker ${broker}`)
       : button("Drain", () => drain(broker), "quiet", `Drain broker ${broker}`);
   const brokers = panel("Brokers", new Feed("cluster/brokers"), (data) => table.show(data.brokers, [...BROKER_COLUMNS, ...(may("move") ? [controls(control)] : [])]));
-  const [running, planner] = [progress(status), plan()];
+  const [running, proposal] = [progress(status), h("div", "outcome")];
+  // A short plan ends before its progress is shown, so the next status decides what appears.
+  const propose = () => fill(proposal, plan(() => ((proposal.hidden = true), showEnd())));
+  const showEnd = () => fill(proposal, card("", empty("The plan has ended", button("Propose a new plan", propose))));
   running.hidden = true;
   status.listeners.push(() => {
     if (!status.reply) return;
     const isRunning = status.reply.data.plan !== null;
-    if (planner.hidden && !isRunning) dispatchEvent(new Event("changed"));
-    [running.hidden, planner.hidden] = [!isRunning, isRunning];
+    if (isRunning && running.hidden) showEnd();
+    const hasEnded = !isRunning && !running.hidden;
+    [running.hidden, proposal.hidden] = [!isRunning, isRunning];
+    if (hasEnded) dispatchEvent(new Event("changed"));
   });
-  return [heading("Rebalancing"), running, planner, brokers];
+  propose();
+  return [heading("Rebalancing"), running, proposal, brokers];
 }
 
 /** @param {number[]} ids @param {number[]} others @param {Tone} tone for the ids that are not among the others */
@@ -48,7 +54,8 @@ const LOADS = [
   ["Traffic out", "bytes_out_per_second", rate],
 ];
 
-function plan() {
+/** @param {() => void} started */
+function plan(started) {
   const goals = ["racks", "replicas", "leaders", "traffic", "bytes"].map((goal) => checkbox(goal, sentence(goal), true));
   const [actions, body, signal] = [h("div", "actions"), h("div", "", h("div", "empty", "Planning…")), pageSignal()];
   const form = h("form", "toolbar", muted("Balance"), goals, actions);
@@ -65,7 +72,7 @@ function plan() {
       const { steps } = reply.data.plan;
       const table = new Table({ pageSize: 8, none: "" }).show(steps, STEP_COLUMNS);
       fill(body, h("div", "padded", picture(reply.data), notices(reply.notes)), table, command(reply.command));
-      fill(actions, steps.length > 0 && may("move") && button("Apply plan", () => apply(reply), "primary"));
+      fill(actions, steps.length > 0 && may("move") && button("Apply plan", () => apply(reply, started), "primary"));
     } catch (error) {
       if (turn !== newest) return;
       fill(body, failure(error));
@@ -74,7 +81,7 @@ function plan() {
   };
   form.onchange = load;
   form.onsubmit = (event) => event.preventDefault();
-  addEventListener("changed", load, { signal });
+  addEventListener("changed", () => element.isConnected && load(), { signal });
   load();
   return element;
 }
@@ -110,7 +117,7 @@ function progress(status) {
     const title = h("strong", "", `${count(data.done)} of ${plural(data.moves, "move")} done`);
     return [
       h("div", "padded", [
-        h("div", "heading", title, facts, h("div", "actions", may("move") && button("Cancel plan", cancel))),
+        h("div", "heading", title, facts, h("div", "actions", may("move") && button("Cancel plan", () => cancel(data.plan)))),
         bar(data.bytes ? data.copied_bytes / data.bytes : data.done / data.moves),
       ]),
       table.show(data.steps, [...STEP_COLUMNS, text("State", (row) => row.progress, state)]),
@@ -118,24 +125,28 @@ function progress(status) {
   });
 }
 
-/** @param {Reply<Routes["rebalance/plan"]>} reply */
-function apply(reply) {
+/** @param {Reply<Routes["rebalance/plan"]>} reply @param {() => void} started */
+function apply(reply, started) {
   act("rebalance/apply", {
     title: "Apply this plan?",
     verb: "Apply",
     content: [picture(reply.data), command(reply.command)],
     parameters: () => ({ plan: reply.data.plan }),
-    done: () => toast("The plan has started. It continues if you close this page."),
+    done: () => {
+      toast("The plan has started. It continues if you close this page.");
+      started();
+    },
   });
 }
 
-function cancel() {
+/** @param {Int64 | null} [id] by default, whichever plan runs */
+export function cancel(id) {
   const content = h("p", "", "Finished moves stay. The others are rolled back, and their partial copies are deleted.");
-  act("rebalance/cancel", { title: "Cancel the plan?", verb: "Cancel the moves", isDestructive: true, content, parameters: () => ({}) });
+  act("rebalance/cancel", { title: "Cancel the plan?", verb: "Cancel the moves", isDestructive: true, content, parameters: () => ({ plan: id?.toString() }) });
 }
 
 /** @param {number} broker */
-async function drain(broker) {
+export async function drain(broker) {
   const title = `Drain broker ${broker}?`;
   try {
     const { data } = await get("rebalance/plan", { drain: String(broker) });
@@ -147,7 +158,7 @@ async function drain(broker) {
 }
 
 /** @param {number} broker */
-function undrain(broker) {
+export function undrain(broker) {
   const content = h("p", "", "The broker accepts replicas again. A running plan that moves replicas away from it is cancelled.");
   act("broker/undrain", { title: `Undrain broker ${broker}?`, verb: "Undrain", content, parameters: () => ({ broker }) });
 }

@@ -8,7 +8,7 @@ import { Table } from "../table.js";
 import { download } from "./download.js";
 import { keyPreview, outcome, preview, showRecord } from "./record.js";
 
-const ROWS_MAX = 500;
+const TAIL_ROWS_MAX = 500;
 /** A search pauses when it has found this many records. */
 const PAGE_COUNT = 50;
 
@@ -20,7 +20,7 @@ export function records(topic) {
   const { form, parameters } = searchForm([tail, save]);
   const [notes, results, status, footer] = [h("div", ""), h("div", "records"), h("div", "pager"), h("div", "")];
   const element = card("", form, notes, results, status, footer);
-  const table = new Table({ pageSize: ROWS_MAX });
+  const table = new Table({ pageSize: Number.MAX_SAFE_INTEGER });
   let current = new AbortController();
   let hasSchemas = false;
 
@@ -37,7 +37,7 @@ export function records(topic) {
     const isSearch = isFiltered(query);
     /** @type {KafkaRecord[]} */
     let rows = [];
-    let [scanned, stepCount] = [0, 0];
+    let [scanned, stepCount, totalCount] = [0, 0, 0];
     /** @type {string | undefined} */
     let findings;
     /** What any step has left out is missing from the whole result. */
@@ -46,7 +46,8 @@ export function records(topic) {
     /** Makes one request, and shows its notes and its command. @param {Values} position @param {AbortSignal} until */
     const step = async (position, until) => {
       const { data, ...reply } = await post("topic/consume", { ...query, ...position, findings }, until);
-      rows = isLive ? [...data.records, ...rows].slice(0, ROWS_MAX) : [...rows, ...data.records].slice(-ROWS_MAX);
+      rows = isLive ? [...data.records, ...rows].slice(0, TAIL_ROWS_MAX) : [...rows, ...data.records];
+      totalCount += data.records.length;
       [scanned, findings, stepCount] = [scanned + data.scanned, data.findings, stepCount + 1];
       hasSchemas ||= data.records.some(({ key, value }) => key?.schema?.json || value?.schema?.json);
 
@@ -61,7 +62,7 @@ export function records(topic) {
     const showRows = (otherwise) => fill(results, rows.length ? table.show(rows, columns(topic, rows)) : empty(otherwise));
     /** @param {Child[]} more */
     const facts = (...more) =>
-      [`${plural(rows.length, "record")}, ${query.from ? "oldest" : "newest"} first`, isSearch && `${count(scanned)} searched`, ...more].filter(Boolean).join(" · ");
+      [`${totalCount > rows.length ? `The last ${count(rows.length)} of ` : ""}${plural(totalCount, "record")}, ${query.from ? "oldest" : "newest"} first`, isSearch && `${count(scanned)} searched`, ...more].filter(Boolean).join(" · ");
     /** @param {unknown} error */
     const showFailure = (error) => {
       fill(notes, failure(error));

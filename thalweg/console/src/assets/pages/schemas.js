@@ -106,7 +106,9 @@ function register(subject, base) {
       field("References", h("textarea", { name: "reference", spellcheck: false, value: references }), "One NAME=SUBJECT:VERSION per line"),
     ],
     parameters: (form) => ({ ...form, reference: lines(form.reference) }),
-    preview: ({ version }) => (version ? h("p", "notice info", `This schema is already version ${version}.`) : h("p", "notice good", "The schema is valid and compatible.")),
+    // The only note says that the subject is new.
+    preview: ({ version }, notes) =>
+      version ? h("p", "notice info", `This schema is already version ${version}.`) : h("p", "notice good", `The schema is valid${notes.length ? "" : " and compatible"}.`),
     done: (data) => {
       toast(`The schema has id ${data.id}`);
       location.assign(address("schemas", data.subject, String(data.version ?? "latest")));

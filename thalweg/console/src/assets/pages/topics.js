@@ -1,6 +1,6 @@
 // The list of topics, and one topic's partitions, consumers, configuration and retention.
 
-import { act, lines, notesOnly, typedName } from "../action.js";
+import { act, lines, typedName } from "../action.js";
 import { get } from "../api.js";
 import { address, badge, button, checkbox, empty, field, fill, h, heading, input, link, muted, prose, stats } from "../dom.js";
 import { NONE, bytes, count, plural, rate, sentence, span, time } from "../format.js";
@@ -8,7 +8,9 @@ import { Feed, pageSignal, panel } from "../panel.js";
 import { Permit, may } from "../rights.js";
 import { affectsRecords, change, settings } from "../settings.js";
 import { Table, figure, offset, text, titled } from "../table.js";
-import { glance, kept, limit } from "./glance.js";
+import { clients } from "./clients.js";
+import { deleted } from "./deleted.js";
+import { glance, kept, limit, limitsOn, protection } from "./glance.js";
 import { GROUP_COLUMNS } from "./groups.js";
 import { produce } from "./produce.js";
 import { records } from "./records.js";
@@ -16,9 +18,9 @@ import { subjectsOf } from "./schemas.js";
 import { trim } from "./trim.js";
 
 /** @type {Map<string, (topic: string, permit: Permit) => Child>} */
-const TABS = new Map(Object.entries({ records, partitions, consumers, schemas: subjectsOf, configuration, retention }));
+const TABS = new Map(Object.entries({ records, partitions, consumers, clients, schemas: subjectsOf, configuration, retention }));
 /** @type {Record<string, Right | undefined>} */
-const TAB_NEEDS = { records: "read", configuration: "describe_configs", retention: "describe_configs" };
+const TAB_NEEDS = { records: "read", clients: "clients", configuration: "describe_configs", retention: "describe_configs" };
 
 /** @param {string} [topic] @param {string} [tab] by default, the first that the user may see */
 export function topics(topic, tab) {
@@ -50,23 +52,29 @@ function list() {
   const table = new Table({ filter: "Filter topics", none: empty("No topics", "Create one, or produce to a new name from any Kafka client.") });
   const [feed, extra] = [new Feed("topic/list"), new Feed("topic/usage")];
   const policies = new Feed("topic/policies", {}, 300_000);
-  policies.listeners.push(() => feed.listeners.forEach((update) => update()));
+  const limits = new Feed("limit/list");
+  for (const other of [policies, limits]) other.listeners.push(() => feed.listeners.forEach((update) => update()));
   const policy = (/** @type {{topic: string}} */ row) => policies.reply?.data[row.topic];
   /** @param {Routes["topic/list"][0]} row @returns {[Tone, string]} */
-  const state = ({ leaderless_partitions: offline, under_replicated_partitions: short }) =>
-    offline ? ["bad", `${count(offline)} offline`] : short ? ["warn", `${count(short)} under-replicated`] : ["good", "Healthy"];
+  const state = ({ topic, leaderless_partitions: offline, under_replicated_partitions: short }) => {
+    const full = limitsOn(topic, limits).find((one) => one.is_full);
+    if (offline) return ["bad", `${count(offline)} offline`];
+    if (full) return ["bad", `Limit ${full.name} is full`];
+    if (short) return ["warn", `${count(short)} under-replicated`];
+    return limits.reply || limits.error ? ["good", "Healthy"] : ["plain", "Checking"];
+  };
   const render = (/** @type {Routes["topic/list"]} */ rows) =>
     table.show(rows, [
-      text("Topic", (row) => row.topic, (row) => link("topics", row.topic)),
+      text("Topic", (row) => row.topic, (row) => [link("topics", row.topic), " ", protection(policy(row))]),
       text("State", (row) => state(row)[1], (row) => badge(...state(row))),
       figure("Size, all replicas", (row) => extra.reply?.data[row.topic]?.size_bytes, bytes),
-      { name: "Retention", value: (row) => limit(policy(row) ?? {}, "retention.ms"), show: (row) => kept(policy(row)), className: "nowrap" },
+      { name: "Retention", value: (row) => limit(policy(row) ?? {}, "retention.ms"), show: (row) => kept(policy(row), false), className: "phrase" },
       figure("Partitions", (row) => row.partitions),
       figure("Replicas", (row) => row.replicas),
       figure("Produced", (row) => extra.reply?.data[row.topic]?.bytes_in, rate),
       figure("Consumed", (row) => extra.reply?.data[row.topic]?.bytes_out, rate),
     ]);
-  return [heading("Topics", may("create_topic") && button("Create topic", create, "primary")), panel("", feed, render, { extra })];
+  return [heading("Topics", may("create_topic") && button("Create topic", create, "primary")), panel("", feed, render, { extra }), deleted()];
 }
 
 /** @param {string} topic */
@@ -115,7 +123,7 @@ function tiers(table, all) {
 
 /** @param {string} topic */
 function consumers(topic) {
-  const table = new Table({ filter: "Filter groups", none: empty("No group reads this topic", "Consumers without a group are not listed.") });
+  const table = new Table({ filter: "Filter groups", none: empty("No group reads this topic", "Consumers without a group are listed under Clients.") });
   return panel("", new Feed("group/list", { topic }, 15_000), (rows) =>
     table.show(rows, [
       ...GROUP_COLUMNS,
@@ -189,10 +197,10 @@ function edit(topic, { name, value }) {
   act("topic/alter", {
     title: `Change ${name}`,
     verb: "Change",
+    topic,
     isDestructive: affectsRecords(name),
     content: [field("Value", input("value", { value: value ?? "" })), checkbox("unset", "Use the cluster default")],
     parameters: (form) => ({ topic, ...change(name, form) }),
-    preview: notesOnly,
   });
 }
 
@@ -205,9 +213,9 @@ function addPartitions(topic) {
   act("topic/add-partitions", {
     title: `Add partitions to ${topic}?`,
     verb: "Add",
+    topic,
     isDestructive: true,
     content: [total],
-    preview: () => "",
     parameters: (form) => ({ ...form, topic }),
   });
 }
@@ -217,10 +225,10 @@ function remove(topic) {
   act("topic/delete", {
     title: `Delete ${topic}?`,
     verb: "Delete",
+    topic,
     isDestructive: true,
-    content: [h("p", "", "This cannot be undone."), typedName(topic)],
+    content: [h("p", "", "It can be restored only while the list of topics shows it under Deleted topics."), typedName(topic)],
     parameters: () => ({ topic }),
-    preview: notesOnly,
     done: () => location.assign(address("topics")),
   });
 }

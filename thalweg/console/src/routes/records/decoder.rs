@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use thalweg_common::search::Decoding;
 use thalweg_schema::Schema;
 use thalweg_schema::naming::{Name, Named};
-use thalweg_schema_registry::client::Resolver;
+use thalweg_schema_registry::client::{self, Resolver};
 
 use crate::call::Call;
 
@@ -115,6 +115,12 @@ impl Decoder {
 }
 
 impl Decoded {
+    pub(super) fn printed(decoded: Option<Decoded>) -> client::Decoded {
+        let Some(Decoded { id, json }) = decoded else { return client::Decoded::Unframed };
+        let id = id.unwrap_or(-1);
+        json.map_or_else(|reason| client::Decoded::Raw { id, reason }, |json| client::Decoded::Json { id, json })
+    }
+
     pub(super) fn decoding(decoded: Option<&Decoded>) -> Decoding<'_> {
         decoded.map_or(Decoding::None, |decoded| decoded.json.as_deref().map_or(Decoding::Failed, Decoding::Json))
     }

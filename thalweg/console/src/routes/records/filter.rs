@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use thalweg_admin::failure::Failure;
 use thalweg_admin::position::Position;
-use thalweg_client::{Record, Timestamp};
+use thalweg_client::Record;
 use thalweg_common::conditions::Conditions;
 use thalweg_common::pattern::Pattern;
 use thalweg_common::record_schema::named;
@@ -34,7 +34,7 @@ pub(super) struct Match {
 impl Filter {
     /// A time in `from` is the earliest timestamp.
     pub(super) fn read(call: &mut Call, from: Option<Position>) -> Result<Filter> {
-        let parameters = &mut call.parameters;
+        let (parameters, time_of) = (&mut call.parameters, |position: Position| position.time(time::now()));
         let to = parameters.parsed::<Position>("to")?.map(time_of);
         let to = to.map(|to| to.ok_or_else(|| ApiError::invalid("to takes a time or an age, such as 15m")));
         let (from, to) = (from.and_then(time_of), to.transpose()?);
@@ -133,14 +133,6 @@ impl Match {
     fn checked(self, search: &Search, record: &Record, findings: &mut Findings) -> Option<Match> {
         let (key, value) = (Decoded::decoding(self.key.as_ref()), Decoded::decoding(self.value.as_ref()));
         search.has_contents(record, key, value, findings).then_some(self)
-    }
-}
-
-fn time_of(position: Position) -> Option<Timestamp> {
-    match position {
-        Position::Time(time) => Some(time),
-        Position::Ago(ms) => Some(Timestamp(time::now().0.saturating_sub(ms).max(0))),
-        Position::Earliest | Position::Latest | Position::At(_) | Position::By(_) => None,
     }
 }
 

@@ -1,6 +1,6 @@
 //! One step of a download: whole records as the lines of `topic consume --json`, one partition after another.
 //!
-//! The filter sees decoded records, but the lines hold the raw bytes, so that they can be produced again.
+//! The filter always sees decoded records. The lines hold either those, or the raw bytes, which can be produced again.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,31 +9,36 @@ use std::time::{Duration, Instant};
 use thalweg_admin::failure::Failure;
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Consumer, Offset, RecordSet, StartAt};
-use thalweg_common::record_json::{Printed, print_json};
+use thalweg_common::record_json::{Printed, print_decoded_json};
 
-use super::decoder::Decoder;
-use super::filter::{Filter, cost_bytes};
+use super::decoder::{Decoded, Decoder};
+use super::filter::{Filter, Match, cost_bytes};
 use super::scan::{BYTES_BUDGET, TIME_BUDGET, TIME_MAX, too_slow};
 use crate::error::Result;
 
-#[derive(Default)]
 pub(super) struct Lines {
     pub text: Vec<u8>,
     pub count: u64,
     scanned_bytes: u64,
+    count_max: u64,
+    decodes: bool,
 }
 
 impl Lines {
-    /// Reads at most `limit` matches, and moves the start of each range past the records that it has examined.
+    pub(super) fn new(count_max: u64, decodes: bool) -> Lines {
+        Lines { text: Vec::new(), count: 0, scanned_bytes: 0, count_max, decodes }
+    }
+
+    /// Moves the start of each range past the records that it has examined.
     pub(super) async fn read(
+        &mut self,
         consumer: &mut Consumer,
         topic: &str,
         filter: &mut Filter,
         decoder: &mut Decoder,
-        limit: u64,
         unread: &mut BTreeMap<i32, Range<i64>>,
-    ) -> Result<Lines> {
-        let (started, mut lines, mut has_progress) = (Instant::now(), Lines::default(), false);
+    ) -> Result<()> {
+        let (started, mut has_progress) = (Instant::now(), false);
         let mut ahead = read_ahead(consumer, topic, unread).await?;
         'partitions: for (partition, range) in unread.iter_mut().filter(|(_, range)| !range.is_empty()) {
             while !range.is_empty() {
@@ -58,8 +63,12 @@ impl Lines {
                         break;
                     }
                     range.start = record.offset.0 + 1;
-                    lines.scanned_bytes += cost_bytes(&record);
-                    if filter.selects(&record, decoder).await? {
+                    self.scanned_bytes += cost_bytes(&record);
+                    let found = match self.decodes {
+                        true => filter.select(&record, decoder).await?,
+                        false => filter.selects(&record, decoder).await?.then_some(Match { key: None, value: None }),
+                    };
+                    if let Some(Match { key, value }) = found {
                         let printed = Printed {
                             topic,
                             partition: *partition,
@@ -69,10 +78,11 @@ impl Lines {
                             value: record.value.as_deref(),
                             headers: &record.headers,
                         };
-                        print_json(&mut lines.text, &printed).map_err(Failure::from)?;
-                        lines.count += 1;
+                        let [key, value] = [key, value].map(Decoded::printed);
+                        print_decoded_json(&mut self.text, &printed, &key, &value).map_err(Failure::from)?;
+                        self.count += 1;
                     }
-                    if lines.count >= limit || lines.is_full(decoder) || started.elapsed() >= TIME_BUDGET {
+                    if self.count >= self.count_max || self.is_full(decoder) || started.elapsed() >= TIME_BUDGET {
                         break 'partitions;
                     }
                 }
@@ -80,7 +90,7 @@ impl Lines {
             }
         }
         consumer.assign([])?;
-        Ok(lines)
+        Ok(())
     }
 
     fn is_full(&self, decoder: &Decoder) -> bool {

@@ -6,6 +6,7 @@ mod filter;
 mod integer_key;
 mod lines;
 mod page;
+mod refusals;
 mod scan;
 mod search;
 
@@ -89,7 +90,7 @@ pub(super) async fn consume(call: &mut Call) -> Result<Reply> {
         "cursor": cursor_text(&search.cursor),
         "ends": cursor_text(&since),
         "remaining": remaining(&page.unread),
-        "scanned": scanned.record_count,
+        "scanned": page.covered_count(),
         "partial": scanned.is_partial,
         "warnings": warnings,
         "findings": findings,
@@ -103,12 +104,13 @@ pub(super) async fn download(call: &mut Call) -> Result<Reply> {
     let (mut search, mut notes) = (read_search(call)?, Notes::new());
     let limit = call.parameters.parsed::<u64>("limit")?;
     let mut until = parse_cursor(call.parameters.text("until")?)?;
+    let decodes = call.parameters.switch("decode")?;
     let is_dry_run = call.parameters.finish_with_dry_run()?;
     if limit == Some(0) {
         return Err(ApiError::invalid("limit must be at least 1"));
     }
     let head = limit.map(|limit| format!(" | head -n {limit}")).unwrap_or_default();
-    let command = Some(search.command(call, search.from.unwrap_or(Position::Earliest), true, false) + &head);
+    let command = Some(search.command(call, search.from.unwrap_or(Position::Earliest), true, decodes) + &head);
     if is_dry_run {
         return Ok(Reply { command, ..Reply::default() });
     }
@@ -126,7 +128,8 @@ pub(super) async fn download(call: &mut Call) -> Result<Reply> {
     let mut consumers = call.link.consumers.take().map_or_else(|| new_consumers(client), Ok)?;
     let consumer = &mut consumers[usize::from(!search.is_committed)];
     let limit = limit.unwrap_or(u64::MAX);
-    let lines = Lines::read(consumer, &search.topic, &mut search.filter, &mut decoder, limit, &mut unread).await?;
+    let mut lines = Lines::new(limit, decodes);
+    lines.read(consumer, &search.topic, &mut search.filter, &mut decoder, &mut unread).await?;
     call.link.consumers = Some(consumers);
 
     search.cursor.extend(unread.iter().map(|(partition, range)| (*partition, range.start)));
@@ -142,7 +145,7 @@ pub(super) async fn download(call: &mut Call) -> Result<Reply> {
     });
     notes.extend(decoder.note());
     // No command selects by the decoded records and prints the raw ones.
-    Ok(Reply { data, command: command.filter(|_| !decoder.has_decoded()), notes })
+    Ok(Reply { data, command: command.filter(|_| decodes || !decoder.has_decoded()), notes })
 }
 
 fn read_search(call: &mut Call) -> Result<Search> {
@@ -225,6 +228,7 @@ pub(super) async fn produce(call: &mut Call) -> Result<Reply> {
     line.option("--header", &headers);
     line.option("--value", [value.as_deref().unwrap_or_default()]);
     line.switch("--null-empty", is_tombstone);
+    let encoded = refusals::Encoded { key: key_encoder.is_some(), value: value_encoder.is_some() };
     let mut bytes = async |text: Option<String>, encoder: Option<Encoder>| match (text, encoder) {
         (Some(json), Some(encoder)) => encoder.encode(&call.schemas, &json, &mut line).await.map(Some),
         (text, _) => Ok(text.map(Into::into)),
@@ -242,7 +246,7 @@ pub(super) async fn produce(call: &mut Call) -> Result<Reply> {
     line.option("--partitioner", hash);
     if is_dry_run {
         let may_miss = is_tombstone && record.key.is_some() && partition.is_none() && partitioner.is_none();
-        let warns = may_miss && call.admin().topic(&record.topic).await.is_ok_and(|info| info.partition_count() > 1);
+        let warns = refusals::check(&call.link.client, &record, encoded).await?.partition_count() > 1 && may_miss;
         return Ok(line.reply(Value::Null, Vec::from_iter(warns.then(|| TOMBSTONE_WARNING.to_owned()))));
     }
     // The link's metadata may be older than the topic's partition count.

@@ -18,17 +18,21 @@ pub(super) struct Page<T> {
     pub unread: BTreeMap<i32, Range<i64>>,
     /// By partition, in reading direction. Invariant: no list is empty.
     found: BTreeMap<i32, Vec<Found<T>>>,
+    /// By partition: the records at the offsets that this page covers. A later page reads the others again.
+    covered_counts: BTreeMap<i32, u64>,
 }
 
 pub(super) struct Found<T> {
     pub offset: i64,
     pub time_ms: i64,
+    /// The records before it in its window. [`Page::add`] makes them those before it in its partition's part of the page.
+    pub earlier_count: u64,
     pub record: T,
 }
 
 impl<T> Page<T> {
     pub(super) fn new(direction: Direction, limit: usize, unread: BTreeMap<i32, Range<i64>>) -> Page<T> {
-        Page { direction, limit, unread, found: BTreeMap::new() }
+        Page { direction, limit, unread, found: BTreeMap::new(), covered_counts: BTreeMap::new() }
     }
 
     /// The next `count` offsets to read.
@@ -41,7 +45,15 @@ impl<T> Page<T> {
     }
 
     /// Adds the matches of a window, in offset order. It is enough to pass the first `limit + 1` in reading direction.
-    pub(super) fn add(&mut self, partition: i32, window: &Range<i64>, mut matches: Vec<Found<T>>) {
+    pub(super) fn add(&mut self, partition: i32, window: &Range<i64>, record_count: u64, mut matches: Vec<Found<T>>) {
+        let covered_count = self.covered_counts.entry(partition).or_default();
+        for found in &mut matches {
+            found.earlier_count = match self.direction {
+                Direction::Forward => *covered_count + found.earlier_count,
+                Direction::Backward => *covered_count + record_count - found.earlier_count - 1,
+            };
+        }
+        *covered_count += record_count;
         if self.direction == Direction::Backward {
             matches.reverse();
         }
@@ -58,9 +70,14 @@ impl<T> Page<T> {
         for _ in 0..excess {
             let Some((partition, last)) = self.pop_last() else { break };
             self.move_cursor(partition, last.offset, last.offset + 1);
+            self.covered_counts.insert(partition, last.earlier_count);
             partitions.push(partition);
         }
         partitions
+    }
+
+    pub(super) fn covered_count(&self) -> u64 {
+        self.covered_counts.values().sum()
     }
 
     /// In reading direction.
@@ -101,15 +118,22 @@ mod tests {
         let is_match = |offset: &i64| offset % 3 != 0;
         for direction in [Direction::Forward, Direction::Backward] {
             let mut unread: BTreeMap<i32, Range<i64>> = (0..3).map(|partition| (partition, BASE..i64::MAX)).collect();
-            let mut seen = vec![Vec::new(); 3];
+            let (mut seen, mut covered_count) = (vec![Vec::new(); 3], 0);
             for _ in 0..100 {
                 let mut page = Page::new(direction, 7, unread);
                 for partition in 0..3 {
                     let window = page.window(partition, 11);
-                    let found = |offset| Found { offset, time_ms: offset % 13 * 7 % 10, record: (partition, offset) };
-                    page.add(partition, &window, window.clone().filter(is_match).map(found).collect());
+                    let found = |offset: i64| Found {
+                        offset,
+                        time_ms: offset % 13 * 7 % 10,
+                        earlier_count: offset.abs_diff(window.start),
+                        record: (partition, offset),
+                    };
+                    let matches = window.clone().filter(is_match).map(found).collect();
+                    page.add(partition, &window, window.clone().count() as u64, matches);
                 }
                 page.trim();
+                covered_count += page.covered_count();
                 let records = page.take_records();
                 assert!(records.len() <= 7);
                 records.into_iter().for_each(|(partition, offset)| seen[partition as usize].push(offset));
@@ -119,7 +143,7 @@ mod tests {
             if direction == Direction::Backward {
                 expected.reverse();
             }
-            assert_eq!(seen, vec![expected; 3]);
+            assert_eq!((seen, covered_count), (vec![expected; 3], 300));
         }
     }
 }

@@ -28,7 +28,6 @@ pub(super) struct Scan<'a> {
 
 #[derive(Default)]
 pub(super) struct Scanned {
-    pub record_count: u64,
     pub bytes: u64,
     /// The budget ended the scan.
     pub is_partial: bool,
@@ -39,6 +38,7 @@ struct Window {
     offsets: Range<i64>,
     is_stable: bool,
     matches: VecDeque<Found<Value>>,
+    record_count: u64,
     bytes: u64,
 }
 
@@ -62,7 +62,7 @@ impl Scan<'_> {
             for (partition, window) in done {
                 has_progress = true;
                 let next_count = window.next_count(window_bytes);
-                page.add(partition, &window.offsets, window.matches.into());
+                page.add(partition, &window.offsets, window.record_count, window.matches.into());
                 if !page.unread[&partition].is_empty() {
                     queue.push_back((partition, next_count));
                 }
@@ -86,7 +86,7 @@ impl Scan<'_> {
                 Direction::Backward => offsets.start = stable_end,
             }
         }
-        Window { is_stable: offsets.end <= stable_end, offsets, matches: VecDeque::new(), bytes: 0 }
+        Window { is_stable: offsets.end <= stable_end, offsets, matches: VecDeque::new(), record_count: 0, bytes: 0 }
     }
 
     /// Takes the windows that it has read to their end out of `open`.
@@ -123,7 +123,7 @@ impl Scan<'_> {
                 let bytes = cost_bytes(&record) + self.decoder.json_bytes - json_bytes_before;
                 window.bytes += bytes;
                 scanned.bytes += bytes;
-                scanned.record_count += 1;
+                window.record_count += u64::from(window.offsets.contains(&record.offset.0));
             }
             if next_offset >= window.offsets.end {
                 consumer.pause(&tp)?;
@@ -154,7 +154,8 @@ impl Scan<'_> {
             };
             json!({ "producer_id": producer.0, "state": state })
         }));
-        window.matches.push_back(Found { offset: record.offset.0, time_ms: record.timestamp.0, record: value });
+        let (offset, time_ms) = (record.offset.0, record.timestamp.0);
+        window.matches.push_back(Found { offset, time_ms, earlier_count: window.record_count, record: value });
         Ok(())
     }
 }

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use thalweg_admin::Notes;
 use thalweg_common::schema_input::{reference, saved_version};
+use thalweg_common::text::shell_word;
 use thalweg_schema::Format;
 use thalweg_schema_registry::client::{self, Client, Definition, Reference, Resolver, Version};
 
@@ -150,8 +151,13 @@ pub(super) async fn register(call: &mut Call) -> Result<Reply> {
     let look_up = async || client.look_up(&subject, &definition, false).await.ok();
     let mut found = look_up().await;
     let mut id = found.as_ref().map(|found| found.id);
+    let mut notes = Notes::new();
     if found.is_none() {
         check(&client, &subject, &definition).await?;
+        if is_dry_run && client.versions(&subject, false).await.is_err_and(|error| error.is_not_found()) {
+            notes
+                .push(format!("Subject {} is new, so no version was compared with this schema.", shell_word(&subject)));
+        }
     }
     if !is_dry_run {
         id = Some(client.register(&subject, &definition, false).await?);
@@ -162,7 +168,7 @@ pub(super) async fn register(call: &mut Call) -> Result<Reply> {
     line.option("--reference", references);
     line.input(&definition.text);
     let data = json!({ "subject": subject, "version": found.map(|found| found.version), "id": id });
-    Ok(Reply { data, command: Some(line.text() + " -"), notes: Notes::new() })
+    Ok(Reply { data, command: Some(line.text() + " -"), notes })
 }
 
 async fn check(client: &Client, subject: &str, definition: &Definition) -> Result<()> {
