@@ -39,6 +39,8 @@ struct State {
     volumes: BTreeMap<PathBuf, Volume>,
     /// The log directories in which the last deletion of held records has freed nothing.
     awaiting_space: BTreeSet<PathBuf>,
+    /// By log directory, the number of polls in a row that have found it without space.
+    full_poll_counts: BTreeMap<PathBuf, u32>,
     /// Why the last check could not read the bucket.
     bucket_error: Option<BucketError>,
 }
@@ -72,6 +74,11 @@ impl Resources {
             true => self.state().awaiting_space.insert(dir.to_owned()),
             false => self.state().awaiting_space.remove(dir),
         };
+    }
+
+    /// Whether the directory has refused writes for longer than a removal of files takes.
+    pub(crate) fn lacks_space(&self, dir: &Path) -> bool {
+        self.state().full_poll_counts.get(dir).is_some_and(|count| *count >= LASTING_POLL_COUNT)
     }
 
     pub(crate) fn volumes(&self) -> BTreeMap<PathBuf, Volume> {
@@ -184,10 +191,15 @@ fn update(manager: &ReplicaManager, dirs: &LogDirs) {
 fn find_shortage(dirs: &LogDirs, resources: &Resources) -> Option<String> {
     let working = dirs.all().iter().filter(|dir| !dir.is_offline());
     let short: Vec<_> = working.filter_map(|dir| Some((dir.path(), dir.poll_shortage()?))).collect();
+    let before = std::mem::take(&mut resources.state().full_poll_counts);
+    let full = short.iter().filter(|(_, shortage)| *shortage == Shortage::Space).map(|(path, _)| *path);
+    let count = |path: &Path| (path.to_owned(), before.get(path).map_or(1, |count| count.saturating_add(1)));
+    resources.state().full_poll_counts = full.map(count).collect_tree();
+
     if let Some((path, _)) = short.iter().find(|(_, shortage)| *shortage == Shortage::Space) {
         let is_waiting = resources.state().awaiting_space.contains(*path);
         let remedy = if is_waiting { NOTHING_FREED } else { "free or add space, lower retention, or delete topics" };
-        let (free_bytes, path) = (dirs.free_bytes(path).unwrap_or(0), path.display());
+        let (free_bytes, path) = (dirs.unused_bytes(path).unwrap_or(0), path.display());
         return Some(format!("the disk or quota of {path} is full ({free_bytes} bytes free); {remedy}"));
     }
 
@@ -228,3 +240,4 @@ pub(crate) const NOTHING_FREED: &str = "deleting records that retention.groups h
      its files open, add space, or trim the topics; \
      if the wait goes on after that, remove any file thalweg.awaited-space.* there and restart the broker";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const LASTING_POLL_COUNT: u32 = 6;

@@ -30,13 +30,13 @@ impl Spool {
     pub(super) fn new(manager: &ReplicaManager, partition: &Partition) -> Spool {
         let reserve_bytes = manager.config.properties.read(keys::LOG_DIR_RESERVE_BYTES);
         let dirs = manager.dirs().map(Arc::downgrade).unwrap_or_default();
-        Spool { dirs, dir: partition.dir.clone(), free_bytes_min: reserve_bytes.saturating_mul(2) }
+        Spool { dirs, dir: partition.dir(), free_bytes_min: reserve_bytes.saturating_mul(2) }
     }
 
     /// Blocks. `None` without space or descriptors, and after an error of the disk.
     pub(super) fn write(&self, bytes: &[u8]) -> Option<Arc<dyn DiskFile>> {
         let dirs = self.dirs.upgrade()?;
-        if dirs.free_bytes(&self.dir)?.saturating_sub(bytes.len() as u64) < self.free_bytes_min {
+        if dirs.unused_bytes(&self.dir)?.saturating_sub(bytes.len() as u64) < self.free_bytes_min {
             return None;
         }
         let path = self.dir.join(FILE_NAME);
