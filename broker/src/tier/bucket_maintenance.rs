@@ -5,6 +5,7 @@
 mod backup_file;
 mod backups;
 mod deleted_topics;
+pub(crate) mod purge;
 #[cfg(test)]
 mod tests;
 

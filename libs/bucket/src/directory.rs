@@ -116,8 +116,14 @@ impl Directory {
         if self.was_changed.load(Relaxed) {
             let (root, folder) = (self.root.clone(), self.root.join(folder));
             // The next listing tries again.
-            let _ = tokio::task::spawn_blocking(move || sweep(&root, &folder)).await;
+            let _ = tokio::task::spawn_blocking(move || sweep(&root, &folder, is_abandoned)).await;
         }
+    }
+
+    /// As [`Directory::sweep`], whatever their age. A write that is running there fails.
+    pub(crate) async fn remove_staging(&self, folder: &str) -> io::Result<()> {
+        let (root, folder) = (self.root.clone(), self.root.join(folder));
+        tokio::task::spawn_blocking(move || sweep(&root, &folder, |_| true)).await?
     }
 }
 
@@ -192,18 +198,20 @@ fn not_a_directory(path: &Path) -> io::Error {
     io::Error::other(format!("{} is not a directory", path.display()))
 }
 
-fn sweep(root: &Path, folder: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+/// A folder that fails does not hold up the others.
+fn sweep(root: &Path, folder: &Path, is_due: fn(&Path) -> bool) -> io::Result<()> {
+    let mut outcome = Ok(());
+    for entry in unless_absent(fs::read_dir(folder))?.into_iter().flatten() {
         let entry = entry?;
-        if entry.file_type()?.is_dir() {
-            let _ = sweep(root, &entry.path());
-        } else if entry.file_name().to_str().is_some_and(is_staging) && is_abandoned(&entry.path()) {
-            fs::remove_file(entry.path())?;
+        if unless_absent(entry.file_type())?.is_some_and(|kind| kind.is_dir()) {
+            outcome = outcome.and(sweep(root, &entry.path(), is_due));
+        } else if entry.file_name().to_str().is_some_and(is_staging) && is_due(&entry.path()) {
+            unless_absent(fs::remove_file(entry.path()))?;
             // Removing a folder fails unless it is empty.
             let _ = folder.ancestors().take_while(|folder| *folder != root).try_for_each(fs::remove_dir);
         }
     }
-    Ok(())
+    outcome
 }
 
 /// A write goes to `NAME#NUMBER`, and then renames the file.

@@ -284,6 +284,19 @@ impl Bucket {
         Ok(())
     }
 
+    /// Removes the files of unfinished writes below `folder`, which only a directory has. A write that is running there fails.
+    pub async fn remove_staging(&self, folder: &str) -> Result<(), BucketError> {
+        if self.client.directory.is_none() {
+            return Ok(());
+        }
+        let prefix = path(folder)?;
+        self.request(&DELETE, folder, |bucket| async move {
+            let Some(directory) = &bucket.client.directory else { return Ok(()) };
+            Ok(timeout(bucket.timeout * 4, directory.remove_staging(prefix.as_ref())).await??)
+        })
+        .await
+    }
+
     /// With [`PutMode::Create`], a conflict is no error.
     async fn write(&self, key: &str, payload: PutPayload, mode: PutMode) -> Result<(), BucketError> {
         use object_store::Error::{AlreadyExists, Precondition};

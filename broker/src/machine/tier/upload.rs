@@ -13,6 +13,7 @@
 //! - **Repairs** may overlap with all: report each sign of a missing object to [`Uploader::suspect`]. After [`Uploader::next_repair`],
 //!   take a `thalweg_bucket::survey`, upload copies of what it lacks, and call [`Uploader::repaired`] or [`Uploader::repair_failed`].
 
+mod purges;
 pub mod repairs;
 pub mod retention;
 mod sweeps;
@@ -29,6 +30,7 @@ use thalweg_model::{Backoff, MonoTime, Offset, Timestamp, TopicConfig, mutant};
 use thalweg_proto::v1::{BucketHead, ObjectEntry};
 use thalweg_wire::batch::BATCH_HEADER_BYTES;
 
+use self::purges::Purges;
 use self::repairs::RepairSchedule;
 pub use self::repairs::Repaired;
 use self::retention::CopyLag;
@@ -152,6 +154,7 @@ pub struct Uploader {
     decided_start: Offset,
     sweeps: SweepSchedule,
     repairs: RepairSchedule,
+    purges: Purges,
 }
 
 impl Uploader {
@@ -197,6 +200,9 @@ impl Uploader {
         }
         self.began = (at.now, if let Step::Append(until) = step { until } else { at.log.last_stable_offset });
         self.decided_start = Offset(head.log_start_offset);
+        if step == Step::Replace {
+            self.purges.replacement_began();
+        }
         self.leaves_garbage = self.footer_stale_since.is_some()
             || head.newest.is_some_and(|newest| newest.data_bytes == 0 || newest.end_offset <= head.log_start_offset);
         Some(step)
@@ -230,6 +236,9 @@ impl Uploader {
             }
             self.renewed_at = footer.commit;
         }
+        if step == Step::Replace {
+            self.purges.replacement_committed(footer.commit);
+        }
         let (began, goal) = self.began;
         if !matches!(step, Step::Footer | Step::Mend) && footer.end_offset >= goal.0 {
             (self.waiting, self.has_served_move) = (Some((began, Duration::ZERO)), true);
@@ -258,6 +267,21 @@ impl Uploader {
         self.wanted_end = self.wanted_end.max(end);
     }
 
+    /// An operator's request of this number wants a new backup, and the old objects deleted without the delay.
+    pub fn purge_wanted(&mut self, number: u64) {
+        self.purges.want(number);
+    }
+
+    /// The last such request that was carried out.
+    pub fn purged(&self) -> u64 {
+        self.purges.done()
+    }
+
+    /// Whether such a request waits for the next sweep.
+    pub fn is_sweep_awaited(&self) -> bool {
+        self.purges.needs_sweep()
+    }
+
     /// How long the oldest record above the uploaded end has waited. The time for which `remote.copy.lag.*` holds it back does not
     /// count.
     pub fn waited(&self, at: &Situation) -> Option<Duration> {
@@ -274,14 +298,22 @@ impl Uploader {
     }
 
     /// The object whose footer decides the next sweep; `Some(None)` for a head without objects. That footer was committed at least
-    /// `delete_delay` ago, so readers have had time to leave the objects that it dropped.
+    /// `delete_delay` ago, so readers have had time to leave the objects that it dropped, unless a purge waits for it.
     pub fn next_sweep(&mut self, at: &Situation) -> Option<Option<ObjectEntry>> {
         let head = at.head.filter(|head| at.may_write && !head.is_unverified && !is_adopted(head, at.owner))?;
+        if self.purges.needs_sweep() && !self.is_ahead {
+            self.sweeps.plan_anew();
+            return self.sweeps.due(at.now, head.newest, Duration::ZERO);
+        }
         self.sweeps.due(at.now, head.newest, at.delete_delay)
     }
 
     pub fn swept(&mut self, swept: Swept, now: MonoTime, delete_delay: Duration) {
         self.sweeps.done(now, delete_delay);
+        if swept.standing != Standing::Ahead {
+            // Without a footer, the folder was empty.
+            self.purges.swept(swept.footer.map_or(swept.commit, |(commit, _)| commit));
+        }
         self.is_ahead = swept.standing == Standing::Ahead;
         self.is_checked &= !self.is_ahead;
         if swept.standing == Standing::Uncommitted {
@@ -377,7 +409,7 @@ impl Uploader {
         let is_outgrown =
             stored_bytes(head) > log.size_bytes.saturating_mul(2) || self.larger_since.is_some_and(is_overdue);
         let is_useless = holds_records(head) && (is_outgrown || self.is_damaged());
-        if is_useless || (append.is_some() && !may_join(end, log.removed_offset)) {
+        if is_useless || self.purges.needs_replacement() || (append.is_some() && !may_join(end, log.removed_offset)) {
             return Some(Step::Replace);
         }
         append

@@ -1,6 +1,6 @@
 //! The tiered storage state of one partition, which any thread may read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::ArcSwapOption;
@@ -40,6 +40,15 @@ pub(crate) struct TierStatus {
     pub repaired_at: Option<Timestamp>,
     /// The last error of each activity that is failing.
     pub problems: BTreeMap<Activity, String>,
+    pub purges: PurgeRequests,
+}
+
+/// Numbers the operators' requests for a new backup from 1. A command repeats its request with the same id.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PurgeRequests {
+    /// The ids of the latest, with their numbers.
+    known: VecDeque<(u64, u64)>,
+    done: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,6 +93,27 @@ impl TierState {
     }
 }
 
+impl PurgeRequests {
+    /// Returns whether the request has been carried out.
+    pub(crate) fn request(&mut self, id: u64) -> bool {
+        if let Some((_, number)) = self.known.iter().find(|(known, _)| *known == id) {
+            return *number <= self.done;
+        }
+        self.known.push_front((id, self.known.front().map_or(1, |(_, number)| number + 1)));
+        self.known.truncate(PURGE_REQUESTS_MAX);
+        false
+    }
+
+    /// The number of the latest request; 0 if it has been carried out.
+    pub(crate) fn open(&self) -> u64 {
+        self.known.front().map(|(_, number)| *number).filter(|number| *number > self.done).unwrap_or(0)
+    }
+
+    pub(crate) fn finish(&mut self, number: u64) {
+        self.done = self.done.max(number);
+    }
+}
+
 impl Tier {
     pub(crate) fn status(&self) -> MutexGuard<'_, TierStatus> {
         self.status.lock().expect("no code panics while it holds this lock")
@@ -111,3 +141,5 @@ impl Partition {
         PartitionFolder::new(self.topic_id, self.index)
     }
 }
+
+const PURGE_REQUESTS_MAX: usize = 16;

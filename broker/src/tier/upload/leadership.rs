@@ -221,6 +221,7 @@ impl Leadership {
         };
         self.delete_delay = settings.delete_delay;
         self.uploader.space_wanted(std::mem::take(&mut tier.status().wanted_end));
+        self.uploader.purge_wanted(tier.status().purges.open());
         self.uploader.observe(&at);
         if self.step.running.is_none()
             && let Some(step) = self.uploader.next(&at)
@@ -250,7 +251,9 @@ impl Leadership {
             if self.trail.is_none() {
                 self.swept_whole_at = at.now;
             }
-            self.sweep.start(sweep::run(Arc::clone(&self.term), footer, self.trail.clone()));
+            let wait =
+                if self.uploader.is_sweep_awaited() { Duration::ZERO } else { sweep::sharing_wait(at.delete_delay) };
+            self.sweep.start(sweep::run(Arc::clone(&self.term), footer, self.trail.clone(), wait));
         }
     }
 
@@ -293,6 +296,7 @@ impl Leadership {
         if self.backlog.is_some() || self.measurement.running.is_none() {
             status.pending_bytes = self.backlog.map_or(0, |backlog| backlog.committed_bytes);
         }
+        status.purges.finish(self.uploader.purged());
         let waited_ms = self.uploader.waited(at).map(|waited| i64::try_from(waited.as_millis()).unwrap_or(i64::MAX));
         status.pending_since = waited_ms.map(|waited_ms| Timestamp(at.wall.0.saturating_sub(waited_ms)));
         let deletion = self.expiry.problem.as_ref().or(self.sweep.problem.as_ref());

@@ -17,6 +17,7 @@ pub(super) async fn run(
     term: Arc<Term>,
     committed: Option<ObjectEntry>,
     trail: Option<Trail>,
+    sharing_wait: Duration,
 ) -> Result<(Swept, Option<Trail>), Failure> {
     let slot = term.slots.sweeps.acquire().await;
     let (url, folder) = (term.bucket_url(), term.partition.bucket_folder());
@@ -37,7 +38,7 @@ pub(super) async fn run(
         drop(slot);
         // The sweeps of many partitions share a confirmation that began after all their decisions.
         let confirmation = term.manager.next_confirmation();
-        tokio::time::sleep((super::delete_delay(&term.manager) / 20).min(SHARING_WAIT_MAX)).await;
+        tokio::time::sleep(sharing_wait).await;
         let _slot = term.slots.sweeps.acquire().await;
         let bucket = term.own_bucket_since(confirmation).await?;
         // Another location may lack the objects that make these unnecessary.
@@ -48,6 +49,10 @@ pub(super) async fn run(
         info!(tp = %term.partition.tp(), count = plan.garbage.len(), "objects deleted");
     }
     Ok((Swept { footer, ..swept }, plan.trail))
+}
+
+pub(super) fn sharing_wait(delete_delay: Duration) -> Duration {
+    (delete_delay / 20).min(SHARING_WAIT_MAX)
 }
 
 const SHARING_WAIT_MAX: Duration = Duration::from_secs(60);

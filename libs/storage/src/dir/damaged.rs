@@ -66,6 +66,14 @@ impl LogDir {
         Ok(self.state.disk.list(path)?.iter().filter(|entry| entry.name.ends_with(LOG)).map(|entry| entry.len).sum())
     }
 
+    /// The topic of a log's directory, also of one that was set aside. `None` if it names none.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub fn topic_id_in(&self, path: &Path) -> io::Result<Option<TopicId>> {
+        read_topic_id(&*self.state.disk, path)
+    }
+
     /// Exchanges a closed log with one of [`LogDir::damaged_copies`], which is then marked as damaged.
     ///
     /// # Errors

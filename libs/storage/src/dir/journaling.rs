@@ -34,6 +34,14 @@ impl LogDir {
         self.change("a checkpoint of the journal", || self.journal.maintain(&self.state, now))
     }
 
+    /// Syncs the segments, and removes the records that were flushed before this call from the journal's files.
+    ///
+    /// # Errors
+    /// [`OpenError::LogDirOffline`], or a shortage.
+    pub fn clear_journal(&self) -> Result<(), OpenError> {
+        self.change("clearing the journal", || self.journal.clear(&self.state))
+    }
+
     /// Syncs the segments and removes the journal. Logs that are closed after this need fewer syncs.
     ///
     /// # Errors

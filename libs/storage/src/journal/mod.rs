@@ -5,6 +5,7 @@
 //! The directory's tail buffer is open while the journal runs, and the journal's maintenance expires it.
 
 mod compression;
+mod clearing;
 mod frame;
 pub(crate) mod marker;
 pub(crate) mod replay;

@@ -218,6 +218,13 @@ impl Writer {
         self.other.len = self.other.position;
         Ok(Some((Arc::clone(&self.other.file), self.other.len)))
     }
+
+    /// As [`Writer::release_other`], for a caller that cuts the file to one block.
+    pub(super) fn release_whole(&mut self, dir: &DirState) -> io::Result<Arc<dyn DiskFile>> {
+        self.release_other(dir)?;
+        (self.other.position, self.other.len) = (BLOCK, BLOCK);
+        Ok(Arc::clone(&self.other.file))
+    }
 }
 
 const BLOCK: u64 = BLOCK_BYTES as u64;

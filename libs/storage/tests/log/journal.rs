@@ -152,7 +152,8 @@ impl Broker {
                     self.flush_around(|broker| broker.truncate(index, count).and_then(|()| broker.append(index, 9)))?;
                 }
                 5 => self.append(index, 2).and_then(|()| self.flush_around(|broker| broker.append(index, 25)))?,
-                6..=10 => self.maintain()?,
+                6..=9 => self.maintain()?,
+                10 => self.dir.clear_journal().ok()?,
                 11..=13 => {
                     self.append(index, 1).and_then(|()| self.flush_around(|broker| broker.append(index, count)))?
                 }
@@ -228,6 +229,28 @@ fn a_power_cut_after_any_operation_keeps_what_was_flushed_and_nothing_removed() 
         }
     }
     assert!(journaled_count > 8 * seed_count, "{journaled_count}");
+}
+
+/// Method: the records are in one file at first, and then in both, with a checkpoint that has or has not ended.
+#[test]
+fn a_cleared_journal_has_no_records_and_goes_on() {
+    for checkpoint_count in 0..3 {
+        let mut broker = Broker::journaling(2);
+        (0..checkpoint_count).for_each(|_| broker.maintain().and_then(|()| broker.round()).unwrap());
+        // A frame without entries has only its header of 40 bytes.
+        let has_entries = |broker: &Broker| {
+            let files = [0, 1].map(|number| broker.disk.contents(&journal_path(number)).unwrap());
+            files.iter().flat_map(|file| file.chunks(4096)).any(|block| block[40..].iter().any(|byte| *byte != 0))
+        };
+        assert!(has_entries(&broker));
+        broker.dir.clear_journal().unwrap();
+        assert!(!has_entries(&broker));
+        broker.check(&broker.power_cut(), "cleared");
+
+        broker.round().unwrap();
+        assert!(has_entries(&broker));
+        broker.check(&broker.power_cut(), "written again");
+    }
 }
 
 #[test]

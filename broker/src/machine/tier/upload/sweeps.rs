@@ -23,6 +23,11 @@ impl SweepSchedule {
         self.is_wanted = true;
     }
 
+    /// The next sweep goes by the newest object, also if one was planned for an earlier object.
+    pub(super) fn plan_anew(&mut self) {
+        (self.planned, self.is_wanted) = (None, true);
+    }
+
     pub(super) fn due(
         &mut self,
         now: MonoTime,

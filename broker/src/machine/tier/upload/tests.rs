@@ -171,6 +171,21 @@ fn an_idle_partition_replaces_a_newest_footer_that_a_sweep_finds_lost() {
 }
 
 #[test]
+fn a_purge_needs_a_replacement_that_began_after_it_and_then_a_sweep_without_delay() {
+    let mut leader = Leader::backup();
+    assert_eq!((leader.next(0), leader.sweep(0)), (None, None));
+    leader.uploader.purge_wanted(1);
+    assert_eq!(leader.next(1), Some(Step::Replace));
+    leader.uploader.purge_wanted(2);
+    leader.commit(Step::Replace);
+    leader.swept(1, (3, 0), Standing::Level);
+    assert_eq!(leader.uploader.purged(), 0, "that sweep went by an older footer");
+    assert_eq!(leader.sweep(1), Some(4));
+    leader.swept(1, (4, 0), Standing::Level);
+    assert_eq!((leader.uploader.purged(), leader.sweep(1), leader.next(1)), (1, None, Some(Step::Replace)));
+}
+
+#[test]
 fn a_suspicion_leads_to_a_repair_and_one_new_manifest() {
     for (mut leader, step) in [(Leader::new(), Step::Mend), (Leader::backup(), Step::Replace)] {
         let found = Repaired { commit: 3, needs_mending: true, has_losses: false, object_count: 3 };

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use thalweg_bucket::layout::PartitionFolder;
 use thalweg_bucket::{Bucket, BucketError};
+use thalweg_model::TopicId;
 use thalweg_world::Clock;
 use tokio::sync::Semaphore;
 
@@ -54,6 +55,12 @@ impl TierCache {
         let mut state = self.state();
         state.footers.forget_all(folder);
         state.failures.forget_all(folder);
+    }
+
+    /// Closes the files that hold a topic's records. Blocks on the disk.
+    pub(crate) fn drop_chunks(&self, topic_id: TopicId) {
+        let chunks = self.state().chunks.take_all(topic_id);
+        drop(chunks);
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {

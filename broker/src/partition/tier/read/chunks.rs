@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use thalweg_bucket::BucketError;
 use thalweg_bucket::layout::PartitionFolder;
-use thalweg_model::{ErrorCode, MonoTime, Offset};
+use thalweg_model::{ErrorCode, MonoTime, Offset, PartitionIndex, TopicId};
 use thalweg_storage::ReadError;
 use thalweg_world::descriptors::Budget;
 use tracing::warn;
@@ -66,6 +66,14 @@ impl Chunks {
         let steps = self.admission.expire(now);
         self.apply(cache, steps);
         self.advance(cache, now);
+    }
+
+    /// The caller drops them outside the lock.
+    pub(super) fn take_all(&mut self, topic_id: TopicId) -> Vec<Arc<Chunk>> {
+        let [first, last] = [0, i32::MAX].map(|index| PartitionFolder::new(topic_id, PartitionIndex(index)));
+        let taken = Vec::from_iter(self.cached.extract_if(.., |item, _| (first..=last).contains(&item.folder)));
+        taken.iter().for_each(|(item, _)| self.admission.failed(*item));
+        taken.into_iter().map(|(_, chunk)| chunk).collect()
     }
 
     fn advance(&mut self, cache: &Arc<TierCache>, now: MonoTime) {

@@ -20,7 +20,7 @@ use crate::partition::tier::state::Activity;
 /// A footer or a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Item {
-    folder: PartitionFolder,
+    pub(super) folder: PartitionFolder,
     end_offset: i64,
     rank: Rank,
     /// `None` for the footer.
