@@ -19,13 +19,15 @@ use crate::figures::from_each;
 use crate::topic::losses::some_of;
 
 pub struct Clients {
-    /// The highest rate first.
+    /// The most bytes first.
     pub views: Vec<ClientView>,
     /// Names each broker whose clients are missing.
     pub gaps: Notes,
     /// The last span for which the other brokers lack no client. `None` if no broker has reported.
     complete_ms: Option<i64>,
     is_restricted: bool,
+    /// A broker that records clients may have lost a live one, or has not reported.
+    may_lack_live: bool,
 }
 
 /// A client's use of one topic, or without a topic its latest other request.
@@ -36,6 +38,8 @@ pub struct ClientView {
     pub topic: Option<String>,
     pub role: Option<Role>,
     pub bytes_per_second: u64,
+    /// Of the last day.
+    pub bytes: u64,
     pub last_seen_ms: i64,
     pub idle_ms: i64,
 }
@@ -49,7 +53,7 @@ pub fn query(topic: Option<String>, user: Option<String>, age_ms_max: Option<i64
         return Err(Failure::usage(format!("--topic: {error}")));
     }
     let user = user.map(|user| prefix(user.strip_prefix("User:").unwrap_or(&user), USER_BYTES_MAX).to_owned());
-    Ok(ClientQuery { topic, user, age_ms_max })
+    Ok(ClientQuery { topic, user, age_ms_max, ..ClientQuery::default() })
 }
 
 impl Clients {
@@ -73,6 +77,7 @@ impl Clients {
     pub async fn fetch(client: &Client, query: &ClientQuery) -> Result<Clients, ClientError> {
         let (admin, cluster, mut gaps) = (client.admin(), client.fetch_brokers().await?, Notes::new());
         let answers = from_each(&cluster, &mut gaps, |node| thalweg_calls::seen_clients(&admin, node, query)).await?;
+        let has_unanswered = !gaps.is_empty();
         let older = answers.iter().filter(|(_, report)| report.is_none());
         gaps.extend(older.map(|(id, _)| format!("broker {id} does not record its clients")));
 
@@ -80,12 +85,14 @@ impl Clients {
         let registered = BTreeSet::from_iter(reports.iter().flat_map(|report| &report.broker_ids));
         let down = registered.into_iter().filter(|id| !cluster.brokers.contains_key(&NodeId(**id)));
         gaps.extend(down.map(|id| format!("broker {id} is down, so its clients are missing")));
-        Ok(Clients {
-            views: merge(&reports),
-            gaps,
-            complete_ms: reports.iter().map(|report| report.complete_ms).min(),
-            is_restricted: reports.iter().any(|report| report.is_restricted),
-        })
+
+        let (mut views, is_restricted) = (merge(&reports), reports.iter().any(|report| report.is_restricted));
+        views.retain(|view| view.topic.is_some() || (query.topic.is_none() && !is_restricted));
+        let complete_ms = reports.iter().map(|report| report.complete_ms).min();
+        let may_lack_live = has_unanswered
+            || (!reports.is_empty() && !gaps.is_empty())
+            || reports.iter().any(|report| report.has_lost && report.complete_ms < LIVE_MS);
+        Ok(Clients { views, gaps, complete_ms, is_restricted, may_lack_live })
     }
 
     /// Says that the user's rights may hide clients that `query` selects, if that is so.
@@ -105,8 +112,9 @@ fn merge(reports: &[ClientsReport]) -> Vec<ClientView> {
     let mut merged = BTreeMap::<(&ClientIdentity, Option<(&str, Role)>), ClientView>::new();
     for report in reports {
         for client in &report.clients {
-            let uses = client.topics.iter().map(|one| (Some((&*one.topic, one.role)), one.bytes_per_second, one.seen));
-            for (used, bytes_per_second, LastSeen { time_ms, age_ms }) in uses.chain([(None, 0, client.seen)]) {
+            let uses = client.topics.iter().map(|one| (Some(one), one.seen));
+            for (of_topic, LastSeen { time_ms, age_ms }) in uses.chain([(None, client.seen)]) {
+                let used = of_topic.map(|one| (one.topic.as_str(), one.role));
                 let view = merged.entry((&client.identity, used)).or_insert_with(|| ClientView {
                     identity: client.identity.clone(),
                     topic: used.map(|(topic, _)| topic.to_owned()),
@@ -114,7 +122,10 @@ fn merge(reports: &[ClientsReport]) -> Vec<ClientView> {
                     idle_ms: i64::MAX,
                     ..ClientView::default()
                 });
-                view.bytes_per_second = view.bytes_per_second.saturating_add(bytes_per_second);
+                if let Some(one) = of_topic {
+                    view.bytes_per_second = view.bytes_per_second.saturating_add(one.bytes_per_second);
+                    view.bytes = one.periods.iter().fold(view.bytes, |sum, (_, bytes)| sum.saturating_add(*bytes));
+                }
                 // The age leaves out the broker's downtime.
                 let idle_ms = age_ms.max(report.now_ms.saturating_sub(time_ms));
                 if idle_ms < view.idle_ms {
@@ -137,39 +148,47 @@ fn merge(reports: &[ClientsReport]) -> Vec<ClientView> {
     };
     let shown = views.chunk_by(|a, b| a.identity == b.identity);
     views = shown.flat_map(|of_client| &of_client[usize::from(needs_no_own_row(of_client))..]).cloned().collect();
-    views.sort_by_key(|view| Reverse(view.bytes_per_second));
+    views.sort_by_key(|view| Reverse((view.bytes, view.topic.is_some())));
     views
 }
 
 impl ClientView {
-    pub const HEADINGS: [&str; 8] = ["USER", "CLIENT-ID", "ADDRESS", "LIBRARY", "TOPIC", "ROLE", "RATE", "LAST-SEEN"];
+    pub const HEADINGS: [&str; 9] =
+        ["USER", "CLIENT-ID", "ADDRESS", "LIBRARY", "TOPIC", "ROLE", "RATE", "LAST-DAY", "LAST-SEEN"];
 
-    pub fn cells(&self) -> [String; 8] {
+    pub fn cells(&self) -> [String; 9] {
         let ClientIdentity { user, client_id, address, library } = &self.identity;
         let role = self.role.map(|role| if role == Role::Reader { "reader" } else { "writer" });
         let rate = role.map(|_| format!("{}/s", bytes(self.bytes_per_second))).unwrap_or_default();
+        let total = role.map(|_| bytes(self.bytes)).unwrap_or_default();
         let seen = if self.idle_ms < 1_000 { "now".to_owned() } else { format!("{} ago", time::span(self.idle_ms)) };
         let topic = self.topic.as_deref().unwrap_or_default();
-        [user.as_str(), client_id, address, library, topic, role.unwrap_or_default(), &rate, &seen]
+        [user.as_str(), client_id, address, library, topic, role.unwrap_or_default(), &rate, &total, &seen]
             .map(|text| if text.is_empty() { "-" } else { text }.to_owned())
     }
 }
 
 /// For the preview of a loss: by topic, sentences that name its live readers and writers, as far as the user may see them.
-/// A topic without any is left out, and so are all if the cluster does not record clients.
+/// A topic that is known to have none is left out, and so are all if the cluster does not record clients.
 pub async fn live_on(client: &Client, topics: &[&str]) -> BTreeMap<String, String> {
-    let query = ClientQuery { age_ms_max: Some(LIVE_MS), ..ClientQuery::default() };
-    let found = if topics.is_empty() { None } else { Clients::fetch(client, &query).await.ok() };
-    let Some(found) = found.filter(|found| found.complete_ms.is_some()) else { return BTreeMap::new() };
+    if topics.is_empty() {
+        return BTreeMap::new();
+    }
+    let among = topics.iter().filter(|_| topics.len() <= NAMED_TOPICS_MAX).map(|topic| (*topic).to_owned()).collect();
+    let query = ClientQuery { among, age_ms_max: Some(LIVE_MS), ..ClientQuery::default() };
+    let found = Clients::fetch(client, &query).await;
+    let (views, may_lack_live) = found.map_or((Vec::new(), true), |found| (found.views, found.may_lack_live));
 
     let mut names = BTreeMap::<(&str, Role), Vec<String>>::new();
-    for view in found.views.iter().filter(|view| view.idle_ms <= LIVE_MS) {
+    for view in views.iter().filter(|view| view.idle_ms <= LIVE_MS) {
         let Some(used @ (_, role)) = view.topic.as_deref().zip(view.role) else { continue };
         let ClientIdentity { user, client_id, address, .. } = &view.identity;
         let name = match client_id.as_str() {
             // The user who asks has usually just looked at the records.
             CONSOLE_CLIENT_ID if role == Role::Reader => continue,
             INGEST_CLIENT_ID => "an HTTP sender".to_owned(),
+            // After a colon, a message would take this id for the beginning of a command.
+            "thalweg" => "the command line".to_owned(),
             "" => "a client".to_owned(),
             id => shell_word(id),
         };
@@ -182,7 +201,7 @@ pub async fn live_on(client: &Client, topics: &[&str]) -> BTreeMap<String, Strin
             [(Role::Reader, "readers"), (Role::Writer, "writers")].into_iter().filter_map(|(role, noun)| {
                 Some(format!("Live {noun} of {topic}: {}.", some_of(names.get(&(*topic, role))?)))
             });
-        let gap = (!found.gaps.is_empty()).then(|| format!("Not every broker has reported the clients of {topic}."));
+        let gap = may_lack_live.then(|| format!("The clients of {topic} are not fully known."));
         let sentences = Vec::from_iter(sentences.chain(gap));
         (!sentences.is_empty()).then(|| ((*topic).to_owned(), sentences.join(" ")))
     });
@@ -192,6 +211,8 @@ pub async fn live_on(client: &Client, topics: &[&str]) -> BTreeMap<String, Strin
 pub const CONSOLE_CLIENT_ID: &str = "thalweg-console";
 /// A client is live for this long after it has read or written.
 pub const LIVE_MS: i64 = 5 * 60_000;
+/// More may not fit into a request, so the brokers then report on all topics.
+const NAMED_TOPICS_MAX: usize = 100;
 /// A client gets a row without a topic if it has none, or has sent other requests for this long since it used one.
 const OWN_ROW_AFTER_MS: i64 = 60_000;
 
@@ -211,6 +232,7 @@ mod tests {
                 topic: "t".to_owned(),
                 role: Role::Writer,
                 bytes_per_second: 100,
+                periods: vec![(0, 1), (0, 2)],
                 seen: seen(write_age_ms),
             }],
         }
@@ -225,14 +247,17 @@ mod tests {
     #[test]
     fn brokers_add_up_and_a_login_that_outlasts_its_writes_has_its_own_row() {
         let brokers = vec![vec![writer("a", 0, 7_200_000), writer("b", 0, 0)], vec![writer("b", 9_000, 9_000)]];
-        let old = format!("a t writer 100 B/s {} ago", time::span(7_200_000));
-        assert_eq!(rows(brokers), ["b t writer 200 B/s now", &old, "a now"]);
+        let old = format!("a t writer 100 B/s 3 B {} ago", time::span(7_200_000));
+        assert_eq!(rows(brokers), ["b t writer 200 B/s 6 B now", &old, "a now"]);
     }
 
     #[test]
     fn posted_records_count_for_their_sender_and_for_the_console_only_if_that_is_unknown() {
         let (console, sender) = (writer(CONSOLE_CLIENT_ID, 0, 0), writer(INGEST_CLIENT_ID, 0, 0));
-        assert_eq!(rows(vec![vec![console.clone()]]), ["thalweg-console t writer 100 B/s now"]);
-        assert_eq!(rows(vec![vec![console], vec![sender]]), ["(ingest) t writer 100 B/s now", "thalweg-console now"]);
+        assert_eq!(rows(vec![vec![console.clone()]]), ["thalweg-console t writer 100 B/s 3 B now"]);
+        assert_eq!(
+            rows(vec![vec![console], vec![sender]]),
+            ["(ingest) t writer 100 B/s 3 B now", "thalweg-console now"]
+        );
     }
 }

@@ -1,7 +1,9 @@
 //! Topics.
 
 pub mod change;
+pub mod deleted;
 pub mod describe;
+pub mod erase;
 pub(crate) mod holds;
 pub mod list;
 pub mod losses;
@@ -12,6 +14,7 @@ pub mod protection;
 pub mod retention;
 pub mod tiers;
 pub mod trim;
+pub mod undelete;
 
 use std::collections::BTreeSet;
 

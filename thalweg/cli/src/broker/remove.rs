@@ -3,6 +3,7 @@
 use clap::Args;
 use thalweg_admin::broker::check_registered;
 use thalweg_admin::failure::Failure;
+use thalweg_admin::topic::deleted::last_copies;
 use thalweg_model::NodeId;
 
 use super::OneBroker;
@@ -18,8 +19,10 @@ pub(crate) struct Remove {
 }
 
 pub(super) async fn run(Remove { confirm, broker }: Remove) -> Result<(), Failure> {
-    let admin = broker.connection.open().await?.admin();
+    let client = broker.connection.open().await?;
+    let admin = client.admin();
     check_registered(&admin.placement().await?, broker.id)?;
+    last_copies(&client, &[broker.id]).await.iter().for_each(|warning| note(warning));
     confirm
         .ask_if_typed(&[format!("This unregisters broker {} and revokes any certificates that it has.", broker.id)])?;
     admin.unregister_broker(NodeId(broker.id)).await?;

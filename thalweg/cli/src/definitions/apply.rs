@@ -90,7 +90,9 @@ impl Apply {
         if deletes || loses || self.confirm.will_ask() {
             self.confirm.ask()?;
         }
-        plan.apply().await?;
+        let outcome = plan.apply().await;
+        plan.ways_back().await.iter().for_each(|line| note(line));
+        outcome?;
         note(&format!("made {} change(s)", plan.changes.len()));
         Ok(())
     }

@@ -4,6 +4,7 @@ use clap::{ArgGroup, Args};
 use thalweg_admin::configs::setting;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::selection::is_deleted;
+use thalweg_admin::topic::deleted::ways_back;
 use thalweg_admin::topic::losses::growth;
 use thalweg_client::admin::{Admin, ConfigEntry, ConfigResource, ConfigSource};
 use thalweg_client::{ClientError, NewTopic, PartitionInfo, TopicInfo};
@@ -95,9 +96,11 @@ impl Topics {
         if self.describe {
             return self.describe(&admin, &topics).await;
         }
-        let names = Vec::from_iter(topics.into_iter().map(|topic| topic.name));
+        let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
         let Some(count) = self.partitions else {
             let deleted = admin.delete_topics(&Vec::from_iter(names.iter().map(String::as_str))).await;
+            let ids = topics.iter().map(|topic| topic.id.to_string());
+            ways_back(&admin, &ids.collect()).await.iter().for_each(|line| note(line));
             return Failure::all(deleted.into_iter().filter(|result| !result.as_ref().is_err_and(is_deleted)))
                 .map(drop);
         };

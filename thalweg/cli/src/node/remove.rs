@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use thalweg_admin::broker::removal::names::{Coordinator, Inventory, NodeName, Selection};
 use thalweg_admin::broker::removal::{brokers, continue_drain, preview};
 use thalweg_admin::failure::{Failure, FailureKind, is_denial};
+use thalweg_admin::topic::deleted::last_copies;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::PlanStep;
 use thalweg_common::format::bytes;
@@ -74,6 +75,7 @@ impl Remove {
         };
         let (voters, steps) = checks.await.map_err(|failure: Failure| failure.at("nothing was changed"))?;
         show(&inventory, &selection, &steps, &voters);
+        last_copies(admin.client(), &request.broker_ids).await.iter().for_each(|warning| note(warning));
         self.confirm.ask()?;
         // Another command may have passed the same checks meanwhile. The coordinator admits one at a time.
         let begin = RemoveNodesRequest { validate_only: true, begin_drain: true, ..request.clone() };

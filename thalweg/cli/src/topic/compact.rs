@@ -2,15 +2,20 @@
 
 mod run;
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use serde_json::json;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::selection::{Selection, existing};
+use thalweg_admin::topic::erase::{Erasure, has_backup};
+use thalweg_client::Client;
 use thalweg_common::format::bytes;
+use thalweg_model::TopicPartition;
 
 use self::run::{Run, Target};
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, print_value};
+use crate::shared::output::{Output, Table, note, print_value};
 use crate::shared::suggest;
 
 #[derive(Debug, Args)]
@@ -22,6 +27,9 @@ pub(crate) struct Compact {
     /// Topics, or topic:partition,partition
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<Selection>,
+    /// Also erase the old values from replaced files, the journal and the bucket, and verify that
+    #[arg(long)]
+    purge: bool,
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
@@ -38,12 +46,29 @@ impl Compact {
             self.show(&targets)?;
         }
         let problems = Vec::from_iter(targets.iter().filter_map(Target::named_problem));
-        let Some(first) = problems.first() else { return Ok(()) };
+        let Some(first) = problems.first() else { return self.erase(&client, &selected).await };
         Err(Failure::failed(format!(
             "{} of {} replicas are not fully compacted: {first}",
             problems.len(),
             targets.len()
         )))
+    }
+
+    /// Without `--purge`, only says where old values remain.
+    async fn erase(&self, client: &Client, selected: &BTreeSet<TopicPartition>) -> Result<(), Failure> {
+        let names = Vec::from_iter(BTreeSet::from_iter(selected.iter().map(|tp| tp.topic.to_string())));
+        if !self.purge {
+            let bucket = if has_backup(client, &names).await { ", and in the bucket's backup" } else { "" };
+            note(&format!(
+                "old values remain for a while in replaced files and the journal{bucket}; to erase them now, repeat this with --purge"
+            ));
+            return Ok(());
+        }
+        let mut erasure = Erasure::begin(client, &names).await;
+        erasure.purge_compacted(client, &names, rand::random()).await?;
+        erasure.check()?;
+        note("no broker or bucket has the values that compaction has removed");
+        Ok(())
     }
 
     fn show(&self, targets: &[Target]) -> Result<(), Failure> {

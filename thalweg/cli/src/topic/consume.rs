@@ -43,7 +43,7 @@ use crate::shared::registry::RegistryOptions;
 )]
 pub(crate) struct Consume {
     #[arg(required = true, value_name = "TOPIC")]
-    topics: Vec<String>,
+    pub(super) topics: Vec<String>,
     /// Each TOPIC is a regular expression for whole names. Without an end or --share, new topics are read too
     #[arg(short, long)]
     regex: bool,

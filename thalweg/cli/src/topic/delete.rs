@@ -16,15 +16,21 @@ use crate::shared::preview::Preview;
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     #[arg(required = true, value_name = "TOPIC")]
-    topics: Vec<String>,
+    pub(super) topics: Vec<String>,
     /// Each TOPIC is a regular expression for whole names; a script also needs --yes
     #[arg(short, long)]
-    regex: bool,
+    pub(super) regex: bool,
     /// Succeed if the topic does not exist
     #[arg(long)]
-    if_exists: bool,
+    pub(super) if_exists: bool,
+    /// Erase for good, also earlier topics of that name, and verify that nothing is left
+    #[arg(long)]
+    purge: bool,
+    /// Purge only the earlier topics, and keep the one that has the name now
+    #[arg(long, requires = "purge")]
+    pub(super) only_deleted: bool,
     #[command(flatten)]
-    preview: Preview,
+    pub(super) preview: Preview,
     #[command(flatten)]
     connection: Connection,
 }
@@ -32,8 +38,11 @@ pub(crate) struct Delete {
 impl Delete {
     pub(crate) async fn run(mut self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
-        let (admin, mut lost) = (client.admin(), Vec::new());
+        let (admin, mut lost, mut shown) = (client.admin(), Vec::new(), Vec::new());
         remove_repeated(&mut self.topics);
+        if self.purge {
+            return super::purge::run(&self, &client).await;
+        }
         // A refusal must not come after deletions that the dry run, which it ends too, did not show.
         if self.regex || self.preview.is_wanted() || self.topics.len() > 1 {
             let topics =
@@ -42,7 +51,8 @@ impl Delete {
                 return Err(no_match());
             }
             lost = self.confirmed(&client, &topics).await?;
-            self.topics = topics.into_iter().map(|topic| topic.name).collect();
+            self.topics = topics.iter().map(|topic| topic.name.clone()).collect();
+            shown = topics;
         }
         if self.preview.dry_run {
             note("nothing was deleted: --dry-run");
@@ -51,8 +61,8 @@ impl Delete {
         if self.topics.len() > 1 {
             protection::check_deletion(&admin, &Vec::from_iter(self.topics.iter().map(String::as_str))).await?;
         }
-        with_notes(async |notes| change::delete(&admin, &self.topics, self.if_exists || self.regex, notes).await)
-            .await?;
+        let may_be_missing = self.if_exists || self.regex;
+        with_notes(async |notes| change::delete(&admin, &self.topics, &shown, may_be_missing, notes).await).await?;
         self.preview.report(&lost)
     }
 

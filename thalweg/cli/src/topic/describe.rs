@@ -15,12 +15,12 @@ use crate::shared::output::{Output, Table, print_line, print_reports, with_notes
 #[derive(Debug, Args)]
 pub(crate) struct Describe {
     #[arg(required = true, value_name = "TOPIC")]
-    topics: Vec<String>,
+    pub(super) topics: Vec<String>,
     /// Show every setting, not only those that differ from the default (as --format wide does)
     #[arg(short = 'a', long)]
     all_configs: bool,
     #[command(flatten)]
-    connection: Connection,
+    pub(super) connection: Connection,
     #[command(flatten)]
     output: Output,
 }

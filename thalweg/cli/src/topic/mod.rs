@@ -19,6 +19,7 @@ mod new_topics;
 mod printing;
 mod produce;
 mod progress;
+mod purge;
 mod reading;
 mod record_output;
 mod replay;
@@ -27,6 +28,7 @@ mod selection;
 mod start;
 mod tiers;
 mod trim;
+mod undelete;
 mod view;
 mod why_kept;
 mod workers;
@@ -36,6 +38,7 @@ use thalweg_admin::failure::Failure;
 use thalweg_model::acl::Operation;
 
 use self::denial::explained;
+use self::undelete::offered;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TopicCommand {
@@ -60,6 +63,8 @@ pub(crate) enum TopicCommand {
     WhyKept(why_kept::WhyKept),
     /// Delete topics with their records
     Delete(delete::Delete),
+    /// Restore a deleted topic
+    Undelete(undelete::Undelete),
     /// Write records: one per line of stdin, or those of an export
     Produce(produce::Produce),
     /// Read records to stdout
@@ -72,16 +77,20 @@ pub(crate) async fn run(command: TopicCommand) -> Result<(), Failure> {
     match command {
         TopicCommand::Create(verb) => verb.run().await,
         TopicCommand::List(verb) => verb.run().await,
-        TopicCommand::Describe(verb) => verb.run().await,
+        TopicCommand::Describe(verb) => offered(verb.connection.clone(), verb.topics.clone(), verb.run()).await,
         TopicCommand::Alter(verb) => verb.run().await,
         TopicCommand::AddPartitions(verb) => verb.run().await,
         TopicCommand::Trim(verb) => verb.run().await,
         TopicCommand::Compact(verb) => verb.run().await,
         TopicCommand::WhyKept(verb) => verb.run().await,
         TopicCommand::Delete(verb) => verb.run().await,
+        TopicCommand::Undelete(verb) => verb.run().await,
         TopicCommand::Replay(verb) => verb.run().await,
         TopicCommand::Produce(verb) => explained(verb.connection.clone(), Operation::Write, verb.run()).await,
-        TopicCommand::Consume(verb) => explained(verb.connection.clone(), Operation::Read, verb.run()).await,
+        TopicCommand::Consume(verb) => {
+            let (connection, topics) = (verb.connection.clone(), verb.topics.clone());
+            offered(connection.clone(), topics, explained(connection, Operation::Read, verb.run())).await
+        }
     }
 }
 

@@ -1,0 +1,26 @@
+"""The list of deleted topics, and the form that restores one."""
+
+import unittest
+
+from tests.console.browser import shared_browser
+from tests.console.nodes import dev
+
+
+class Deleted(unittest.TestCase):
+    def test_a_topic_is_restored_in_place_of_its_successor(self) -> None:
+        node, page = dev(self.addCleanup), shared_browser()
+        node.cli("topic", "produce", "t", stdin="first\n")
+        node.cli("topic", "delete", "t")
+        node.cli("topic", "produce", "t", stdin="second\n")
+
+        page.open(node, "topics")
+        page.see("Deleted topics", "Restorable until")
+        page.check("deleted-topics")
+        page.press("Restore")
+        page.see("topic t exists", within="dialog")
+        page.press("replace", " ")
+        page.see("This deletes topic t", "This restores topic t", "thalweg topic undelete t", within="dialog")
+        page.check("restore-topic")
+        page.confirm("Restore")
+        page.see("restored topic t", "first")
+        self.assertEqual(node.cli("topic", "consume", "t", "-e").strip(), "first")
