@@ -270,11 +270,13 @@ impl Window {
         })
     }
 
-    /// Whether the lag has just reached a new high. A log's end is up to `report_ms` old, so the lag varies by what is read in that time.
+    /// Whether the offset moves and the lag has just reached a new high.
+    ///
+    /// A log's end is up to `report_ms` old, so the lag varies by what is read in that time.
     pub(super) fn is_rising(&self, report_ms: i64) -> bool {
         let grown = self.peak.lag.zip(self.older.lag).map_or(0, |(peak, older)| peak.saturating_sub(older));
         let noise = self.advanced_count().saturating_mul(report_ms) / ms_between(self.older.at, self.last.at).max(1);
-        grown > noise && ms_between(self.peak.at, self.last.at) <= report_ms
+        self.advanced_count() > 0 && grown > noise && ms_between(self.peak.at, self.last.at) <= report_ms
     }
 
     pub(super) fn rise(&self) -> Rise {

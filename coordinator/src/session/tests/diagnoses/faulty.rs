@@ -184,10 +184,9 @@ fn a_group_whose_lag_only_grows_is_not_catching_up() {
         for second in 0..50 {
             scene.rates = vec![if second % 5 == 0 { 500 } else { 0 }];
             scene.work(1, 1, |scene, index| scene.offset(index) + if second == 0 { 1 } else { read_rate });
-            if second >= 20 {
-                scene.assert_is(if read_rate == 0 { "not_committing" } else { "falling_behind" }, false);
-            }
+            assert!(second < 20 || scene.diagnose().condition != "catching_up", "{read_rate}/s, at {second} s");
         }
+        scene.assert_is(if read_rate == 0 { "not_committing" } else { "falling_behind" }, false);
     }
 }
 
