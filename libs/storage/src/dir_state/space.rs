@@ -53,6 +53,11 @@ impl FreeSpace {
         Ok(self.disk.free_bytes(&self.path)?.saturating_sub(self.reserve_bytes))
     }
 
+    /// See [`crate::LogDir::room_in`].
+    pub(crate) fn room_in(&self, free_bytes: u64) -> u64 {
+        free_bytes.saturating_sub(self.reserve_bytes).saturating_sub(self.reserve_bytes / 4)
+    }
+
     /// [`FreeSpace::spare_bytes`], if they are at least `bytes`.
     fn require(&self, bytes: u64) -> io::Result<u64> {
         let spare = self.spare_bytes()?;

@@ -152,4 +152,4 @@ pub(crate) fn remove_all<'a>(partition_dir: &PartitionDir, names: impl Iterator<
     names.filter_map(|name| Marker::parse(name)).try_for_each(|marker| marker.remove(partition_dir))
 }
 
-const SUFFIX: &str = ".journal";
+pub(crate) const SUFFIX: &str = ".journal";

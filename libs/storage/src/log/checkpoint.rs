@@ -57,6 +57,7 @@ impl PartitionLog {
             warn!(tp = %self.tp, base_offset = %old.base_offset, "an index is wrong; it is made again from the log");
             self.change(|log| {
                 log.dir.space.probe()?;
+                log.note_rewrite(old.base_offset);
                 log.partition_dir.remove(old.base_offset, OFFSET_INDEX)?;
                 log.partition_dir.remove(old.base_offset, TIME_INDEX)?;
                 let fresh = Arc::new(old.reopened());

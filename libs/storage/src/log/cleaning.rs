@@ -12,7 +12,7 @@ use super::PartitionLog;
 use crate::cleaner::job::{CleanedStep, CleaningJob, Outcome};
 use crate::cleaner::output::CleanedFiles;
 use crate::cleaner::rules::CleaningRules;
-use crate::cleaner::status::Horizons;
+use crate::cleaner::status::{Due, Horizons};
 use crate::cleaner::{CleanError, CleanerInput, Progress};
 use crate::error::LogError;
 use crate::partition_dir::{CLEAN_MARKER, GAPS};
@@ -61,7 +61,9 @@ impl PartitionLog {
     pub fn cleaning_job(&mut self, input: &CleanerInput) -> Result<Option<CleaningJob>, LogError> {
         let CleanerInput { now, removal_offset, config, .. } = *input;
         let status = self.cleaner_status(input)?;
-        if status.due.is_none() || self.cleaner.job.strong_count() > 0 {
+        // Each pass makes a move to another log dir copy the log again, so only promised passes run meanwhile.
+        let is_postponed = status.due == Some(Due::DirtyRatio) && self.is_being_copied();
+        if status.due.is_none() || is_postponed || self.cleaner.job.strong_count() > 0 {
             return Ok(None);
         }
         self.change(PartitionLog::finish_rollback)?;
@@ -122,6 +124,7 @@ impl PartitionLog {
     /// Readers get the new segment before any name changes, so a reader that fails to reopen an old file can retry at once.
     fn replace_segments(&mut self, sources: Range<usize>, mut cleaned: CleanedFiles) -> io::Result<()> {
         let offsets = cleaned.base_offset..self.segments[sources.end].base_offset;
+        self.note_rewrite(offsets.start);
         let version = self.partition_dir.next_version();
         let end = SegmentEnd { next_offset: offsets.end, size: cleaned.size };
         let segment = Arc::new(Segment::new(&self.partition_dir, offsets.start, end));

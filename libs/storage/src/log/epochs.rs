@@ -43,6 +43,11 @@ impl EpochCache {
         EpochCache { epochs, view: Arc::clone(view), file, is_unsaved: false, has_file }
     }
 
+    /// For a synced copy of the folder.
+    pub(super) fn relocate(&mut self, partition_dir: &Arc<PartitionDir>) {
+        self.file = Arc::new(EpochFile::new(Arc::clone(partition_dir)));
+    }
+
     pub(super) fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) {
         self.update(|epochs| epochs.assign(epoch, start_offset));
     }

@@ -72,6 +72,12 @@ impl FlushState {
         }
     }
 
+    /// For a synced copy of the log in the log dir of `journal`.
+    pub(super) fn relocate(&mut self, journal: Arc<Journal>, active: &ActiveSegment) {
+        self.close();
+        *self = FlushState { generation: self.generation + 1, ..FlushState::new(journal, active, None) };
+    }
+
     pub(super) fn journal(&self) -> &Arc<Journal> {
         &self.journal
     }
@@ -89,7 +95,7 @@ impl FlushState {
         self.is_in_flight
     }
 
-    /// Rises with each truncation. Flushes and findings of damage from an earlier generation no longer apply.
+    /// Rises with each truncation and move. Flushes and findings of damage from an earlier generation no longer apply.
     pub(super) fn generation(&self) -> u64 {
         self.generation
     }

@@ -35,6 +35,11 @@ impl ProducerSnapshots {
         ProducerSnapshots { partition_dir, offsets, pruned_at: None, sealed_digests, size_at_last: 0 }
     }
 
+    /// For a synced copy of the folder.
+    pub(super) fn relocate(&mut self, partition_dir: &Arc<PartitionDir>) {
+        self.partition_dir = Arc::clone(partition_dir);
+    }
+
     pub(super) fn contains(&self, offset: Offset) -> bool {
         self.offsets.contains(&offset)
     }

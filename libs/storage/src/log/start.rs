@@ -30,6 +30,11 @@ impl LogStart {
         LogStart { partition_dir: Arc::clone(partition_dir), view: Arc::clone(view), marker, synced: None }
     }
 
+    /// For a synced copy of the folder.
+    pub(super) fn relocate(&mut self, partition_dir: &Arc<PartitionDir>) {
+        self.partition_dir = Arc::clone(partition_dir);
+    }
+
     pub(super) fn offset(&self) -> Offset {
         self.view.log_start_offset()
     }

@@ -138,7 +138,8 @@ impl PartitionLog {
     }
 
     fn move_log_file(&self, base_offset: Offset, to: &Path) -> io::Result<()> {
-        let disk = &self.partition_dir.disk;
+        // The log may have moved to another log dir since the caller chose the path.
+        let (disk, to) = (&self.partition_dir.disk, &self.dir.path.join(to.file_name().unwrap_or_default()));
         disk.create_dir(to)?;
         disk.sync_dir(&self.dir.path)?;
         let name = partition_dir::file_name(base_offset, LOG);
@@ -149,6 +150,7 @@ impl PartitionLog {
     /// Makes sure that neither a checkpoint nor the journal promises more than `end`, before the log is truncated
     /// there.
     fn lower(&mut self, end: Offset) -> io::Result<()> {
+        self.note_rewrite(end);
         self.finish_eviction()?;
         self.flush.leave_journal(&self.partition_dir)?;
         self.lower_cleaned(end)?;

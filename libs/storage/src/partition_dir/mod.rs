@@ -24,6 +24,8 @@ pub(crate) struct PartitionDir {
     tail_buffer: Option<Arc<TailBuffer>>,
     /// The log has been dropped: from now on the directory may be renamed and deleted.
     closed: AtomicBool,
+    /// The log goes on in another log dir, and its view has the segments there.
+    moved: AtomicBool,
     /// The base offset of the active segment; -1 during recovery.
     active_base: AtomicI64,
     /// Held by [`PartitionDir::while_open`].
@@ -36,12 +38,13 @@ pub(crate) struct PartitionDir {
 
 impl PartitionDir {
     pub(crate) fn new(disk: Arc<dyn Disk>, path: PathBuf) -> PartitionDir {
-        let (closed, closing, version, replaced) = Default::default();
+        let (closed, moved, closing, version, replaced) = Default::default();
         PartitionDir {
             disk,
             path,
             tail_buffer: None,
             closed,
+            moved,
             active_base: AtomicI64::new(-1),
             closing,
             version,
@@ -64,6 +67,11 @@ impl PartitionDir {
     pub(crate) fn close(&self) {
         let _closing = self.closing.lock();
         self.closed.store(true, Ordering::Release);
+    }
+
+    /// To be set before the folder is renamed.
+    pub(crate) fn set_moved(&self, is_moved: bool) {
+        self.moved.store(is_moved, Ordering::SeqCst);
     }
 
     /// Lets another thread than the writer change a name, unless the directory may belong to another log by now.
@@ -89,6 +97,9 @@ impl PartitionDir {
 
     /// Fails with `Interrupted` if the file names of a segment that was created at `version` no longer refer to its files.
     pub(crate) fn check_not_replaced(&self, base_offset: Offset, version: u64) -> io::Result<()> {
+        if self.moved.load(Ordering::SeqCst) {
+            return Err(io::Error::new(io::ErrorKind::Interrupted, "the log has moved to another directory"));
+        }
         let replaced = self.replaced.lock();
         if replaced.iter().any(|(offsets, swapped)| *swapped > version && offsets.contains(&base_offset)) {
             return Err(io::Error::new(io::ErrorKind::Interrupted, "the cleaner has replaced the segment"));

@@ -103,6 +103,7 @@ impl Evictable {
             return operation(file);
         }
         if self.partition_dir.is_closed() {
+            self.partition_dir.check_not_replaced(self.base_offset, self.version)?;
             // The path may belong to another log by now.
             return Err(io::ErrorKind::NotFound.into());
         }

@@ -77,7 +77,12 @@ impl Segment {
 
     /// The same segment with its files closed.
     pub(crate) fn reopened(&self) -> Segment {
-        let mut segment = Segment::new(&self.partition_dir, self.base_offset, self.end());
+        self.reopened_in(&self.partition_dir)
+    }
+
+    /// The same segment in a folder that has the same files.
+    pub(crate) fn reopened_in(&self, partition_dir: &Arc<PartitionDir>) -> Segment {
+        let mut segment = Segment::new(partition_dir, self.base_offset, self.end());
         segment.txn_index.share_entries(&self.txn_index);
         segment
     }

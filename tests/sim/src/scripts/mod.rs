@@ -6,6 +6,7 @@ pub(crate) mod cleaner;
 pub(crate) mod cluster;
 pub(crate) mod handover;
 pub(crate) mod journal;
+pub(crate) mod moves;
 pub(crate) mod producers;
 pub(crate) mod registry;
 pub(crate) mod replica;
