@@ -104,6 +104,8 @@ pub(crate) const REMOTE_BACKUP_INTERVAL_MS: Key<Duration> = Key::new("remote.bac
 pub(crate) const REMOTE_CACHE_BYTES: Key<u64> = Key::new("remote.cache.bytes");
 pub(crate) const REMOTE_DELETE_DELAY_MS: Key<Duration> = Key::new("remote.delete.delay.ms");
 pub(crate) const REMOTE_OBJECT_BYTES: Key<i64> = Key::new("remote.object.bytes");
+pub(crate) const REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND: Key<i64> =
+    Key::new("replica.alter.log.dirs.io.max.bytes.per.second");
 pub(crate) const REPLICA_FETCH_BACKOFF_MS: Key<Duration> = Key::new("replica.fetch.backoff.ms");
 pub(crate) const REPLICA_FETCH_MAX_BYTES: Key<usize> = Key::new("replica.fetch.max.bytes");
 pub(crate) const REPLICA_FETCH_RESPONSE_MAX_BYTES: Key<usize> = Key::new("replica.fetch.response.max.bytes");

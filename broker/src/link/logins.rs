@@ -61,8 +61,11 @@ impl Logins {
                 cluster.image().links().filter(|link| link.has_login).map(|link| file_name(link)).collect();
             if self.has_new_file.swap(false, Ordering::AcqRel) || checked.as_ref() != Some(&used) {
                 let (dirs, kept) = (self.dirs(), used.clone());
-                let _ =
-                    tokio::task::spawn_blocking(move || dirs.iter().for_each(|dir| remove_others(dir, &kept))).await;
+                let update = move || {
+                    dirs.iter().for_each(|dir| remove_others(dir, &kept));
+                    kept.iter().for_each(|name| copy_to_all(&dirs, name));
+                };
+                let _ = tokio::task::spawn_blocking(update).await;
             }
             drop(changing);
             if checked.insert(used).is_empty() {
@@ -81,6 +84,16 @@ impl Logins {
 
 fn file_name(link: &v1::LinkRecord) -> String {
     format!("{PREFIX}{}.{}", data_encoding::HEXLOWER.encode(&link.link_id), link.login_version)
+}
+
+/// A directory that was added later needs the login too, because the others may be retired.
+fn copy_to_all(dirs: &[PathBuf], name: &str) {
+    let Some(bytes) = dirs.iter().find_map(|dir| fs::read(&dir.join(name)).ok()) else { return };
+    for path in dirs.iter().map(|dir| dir.join(name)).filter(|path| fs::exists(path).is_ok_and(|exists| !exists)) {
+        if let Err(error) = whole_file::replace(&path, &bytes, Access::Owner) {
+            warn!(%error, file = %path.display(), "cannot copy the login of a link");
+        }
+    }
 }
 
 fn remove_others(dir: &Path, kept: &[String]) {

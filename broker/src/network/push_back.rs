@@ -37,13 +37,21 @@ pub(super) async fn append_admitted(
     let mut delayed = Vec::new();
     while let Some(first) = left.first().map(|append| Arc::clone(&append.partition)) {
         let syncs = Syncs::of(&first.config());
+        // Decided once for each partition, or one that moves meanwhile could have a later batch taken before an earlier one.
+        let in_dir = (services.config.log_dirs.len() > 1).then(|| {
+            let same = left.iter().filter(|one| first.with_dir(|dir| one.partition.is_in(dir)));
+            BTreeSet::from_iter(same.map(|one| one.partition.number).chain([first.number]))
+        });
         let mut appends = extract(&mut left, |Append { partition, .. }| {
-            (services.config.log_dirs.len() == 1 || partition.dir.as_os_str() == first.dir.as_os_str())
+            in_dir.as_ref().is_none_or(|numbers| numbers.contains(&partition.number))
                 && (partition.topic_id == first.topic_id || Syncs::of(&partition.config()) == syncs)
         });
-        let (budget, bytes) = (services.flushers.budget(&first.dir, syncs), bytes_of(&appends));
+        let bytes = bytes_of(&appends);
         recent.add(services.clock.mono(), bytes);
-        services.saturation.used(Resource::Disk, &first.dir.to_string_lossy(), bytes, || cx.client_name());
+        let budget = first.with_dir(|dir| {
+            services.saturation.used(Resource::Disk, &dir.to_string_lossy(), bytes, || cx.client_name());
+            services.flushers.budget(dir, syncs)
+        });
 
         let admitted = request_commit_shares(services, &budget, recent, &mut appends);
         if admitted.is_some() {
@@ -155,7 +163,7 @@ async fn append(services: &Services, peer: SocketAddr, appends: Vec<Append>) {
     if let Some(first) = appends.first() {
         let by_topic = appends.chunk_by(|a, b| a.partition.topic_id == b.partition.topic_id);
         let writes = by_topic.map(|batches| (batches[0].partition.topic_id, bytes_of(batches)));
-        services.flushers.count_writes(&first.partition.dir, peer, writes);
+        first.partition.with_dir(|dir| services.flushers.count_writes(dir, peer, writes));
     }
     services.workers().append(appends).await;
 }

@@ -141,8 +141,8 @@ impl Broker {
         self.end_tasks().await;
         // Only a broker that has served has logs to close, and may mark its shutdown as clean.
         if let (true, Some(dirs)) = (was_ready, &dirs) {
-            super::client_file::store_final(&self.lifecycle.services, dirs).await;
             shutdown::close_logs(&self.lifecycle.services, dirs, broker_epoch).await;
+            super::client_file::store_final(&self.lifecycle.services, dirs).await;
         }
         let services = Arc::clone(&self.lifecycle.services);
         if tokio::task::spawn_blocking(move || services.workers().stop()).await.is_err() {
@@ -225,11 +225,15 @@ async fn run(
     tasks.spawn(maintenance::retain(Arc::clone(services), Arc::clone(&dirs), stop.clone()));
     let held_space = super::held_space::run(services.replica_manager(), Arc::clone(&dirs));
     tasks.spawn(stop.clone().run_until_cancelled_owned(held_space));
+    let kept_space = super::kept_space::run(services.replica_manager(), Arc::clone(&dirs));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(kept_space));
     let tiered_replicas = crate::tier::replica::run(services.replica_manager(), Arc::clone(&dirs));
     tasks.spawn(stop.clone().run_until_cancelled_owned(tiered_replicas));
     super::client_file::restore(services, &dirs).await;
     tasks.spawn(stop.clone().run_until_cancelled_owned(super::client_file::collect(Arc::clone(services))));
     tasks.spawn(super::client_file::keep(Arc::clone(services), Arc::clone(&dirs), stop.clone()));
+    let mover = crate::partition::moves::Mover::new(services.replica_manager(), Arc::clone(&dirs), stop).await;
+    tasks.spawn(mover.run(stop.clone()));
     tasks.spawn(super::sampler::run(Arc::clone(services), stop.clone()));
     for dir in dirs.all() {
         tasks.spawn(super::journals::run(Arc::clone(services), Arc::clone(dir), stop.clone()));

@@ -69,7 +69,7 @@ fn measure(services: &Services) -> v1::DiskReport {
             .get(&(partition.topic.to_string(), partition.index.0))
             .copied()
             .unwrap_or_else(|| partition.view().size_bytes()),
-        is_on_volume: fullest.is_some_and(|(path, ..)| **path == partition.dir),
+        is_on_volume: fullest.is_some_and(|(path, ..)| partition.is_in(path)),
     };
     let mut replicas: Vec<v1::ReplicaSize> = services.partitions.all().iter().map(size).collect();
     replicas.retain(|replica| replica.bytes > 0);

@@ -170,7 +170,7 @@ impl Relief {
             }
 
             let all = manager.partitions.all();
-            let here = || all.iter().filter(|one| one.dir == dir);
+            let here = || all.iter().filter(|one| one.is_in(dir));
             if !has_step && !here().any(|one| one.holds.has_groups()) {
                 return Some(usage);
             }
@@ -223,7 +223,7 @@ impl Relief {
         let (manager, mut found) = (&self.manager, Vec::new());
         let node = manager.node_id();
         for partition in manager.partitions.all() {
-            if partition.dir != self.dir || (only_held && !partition.holds.has_groups()) {
+            if !partition.is_in(&self.dir) || (only_held && !partition.holds.has_groups()) {
                 continue;
             }
             let leader = manager

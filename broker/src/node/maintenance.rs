@@ -163,10 +163,10 @@ async fn write_high_watermarks(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
     let (services, dirs) = (Arc::clone(services), Arc::clone(dirs));
     let written = tokio::task::spawn_blocking(move || {
         let used: BTreeSet<PathBuf> =
-            services.partitions.all().iter().map(|partition| partition.dir.clone()).collect_tree();
+            services.partitions.all().iter().map(|partition| partition.dir()).collect_tree();
         for dir in dirs.all().iter().filter(|dir| !dir.is_offline() && used.contains(dir.path())) {
             let current = || {
-                let own = services.partitions.all().into_iter().filter(|partition| partition.dir == dir.path());
+                let own = services.partitions.all().into_iter().filter(|partition| partition.is_in(dir.path()));
                 own.map(|partition| (partition.tp(), partition.high_watermark())).collect()
             };
             if let Err(error) = dir.write_current_high_watermarks(current)
@@ -240,7 +240,7 @@ fn measure(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
     for dir in dirs.all() {
         if dir.is_offline() {
             // This includes the partitions that have had no write since the failure.
-            for partition in all.iter().filter(|partition| partition.dir == dir.path() && !partition.is_offline()) {
+            for partition in all.iter().filter(|partition| partition.is_in(dir.path()) && !partition.is_offline()) {
                 services.workers().send(partition, PartitionWriter::fail);
             }
         }

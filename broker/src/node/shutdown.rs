@@ -14,10 +14,10 @@ pub(crate) async fn close_logs(services: &Arc<Services>, dirs: &Arc<LogDirs>, br
     let mut high_watermarks: Vec<OffsetCheckpoint> = dirs.all().iter().map(|_| Default::default()).collect();
     let mut logs = Vec::new();
     for partition in services.partitions.all() {
-        let at = dirs.all().iter().position(|dir| dir.path() == partition.dir);
         if let Ok(writer) = services.workers().release(&partition).await {
-            logs.push((partition.dir.clone(), writer.into_log(ErrorCode::NotLeaderOrFollower)));
+            logs.push((partition.dir(), writer.into_log(ErrorCode::NotLeaderOrFollower)));
         }
+        let at = dirs.all().iter().position(|dir| partition.is_in(dir.path()));
         if let Some(checkpoint) = at.and_then(|at| high_watermarks.get_mut(at)) {
             checkpoint.insert(partition.tp(), partition.high_watermark());
         }

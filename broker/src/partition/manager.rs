@@ -15,6 +15,7 @@ use super::disk::flusher::Flushers;
 use super::disk::log_dirs::LogDirs;
 use super::disk::resources::Resources;
 use super::fetch::prefetcher::Prefetcher;
+use super::moves::LogMoves;
 use super::partitions::Partitions;
 use super::replication::isr_queue::ProposalQueue;
 use super::replication::produce_latency::ProduceLatency;
@@ -41,6 +42,7 @@ pub struct ReplicaManager {
     pub(crate) tier_cache: Arc<TierCache>,
     pub(crate) resources: Resources,
     pub(crate) cleaner: CleanerHandle,
+    pub(crate) moves: LogMoves,
     pub(super) read_offsets: ReadOffsets,
     pub(crate) lost_unread_records: Counter,
     workers: Workers,
@@ -81,6 +83,7 @@ impl ReplicaManager {
             worker_env,
             move_pace: Mutex::new(MovePace::new(cluster.clock.mono(), MOVE_RATE_FIRST)),
             cleaner: CleanerHandle::default(),
+            moves: LogMoves::default(),
             read_offsets: ReadOffsets::default(),
             lost_unread_records: Counter::default(),
             produce_latency: ProduceLatency::default(),

@@ -9,6 +9,7 @@ pub(crate) mod fetch;
 pub(crate) mod holds;
 pub(crate) mod mailbox;
 pub(crate) mod manager;
+pub(crate) mod moves;
 pub(crate) mod partitions;
 pub(crate) mod replication;
 pub(crate) mod retention;

@@ -1,7 +1,7 @@
 //! The local replicas, as threads other than their writers see them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
@@ -35,8 +35,7 @@ pub struct Partition {
     pub index: PartitionIndex,
     /// Which worker owns the log.
     pub worker: usize,
-    /// The log directory that the partition lies in.
-    pub dir: PathBuf,
+    dir: ArcSwap<PathBuf>,
     view: Arc<ReadView>,
     config: ArcSwap<TopicConfig>,
     codecs: Mutex<CodecConfig>,
@@ -132,7 +131,7 @@ impl Partition {
             topic_id: new.topic_id,
             index: new.index,
             worker: new.worker,
-            dir: new.dir,
+            dir: ArcSwap::from_pointee(new.dir),
             view: new.view,
             config: ArcSwap::from_pointee(new.config),
             codecs: Mutex::default(),
@@ -164,6 +163,20 @@ impl Partition {
 
     pub fn tp(&self) -> TopicPartition {
         TopicPartition::new(self.topic.clone(), self.index)
+    }
+
+    /// The log directory that the partition lies in. A move may change it at any time, until the writer is released.
+    pub fn dir(&self) -> PathBuf {
+        self.with_dir(Path::to_owned)
+    }
+
+    pub fn is_in(&self, dir: &Path) -> bool {
+        self.with_dir(|own| own == dir)
+    }
+
+    /// As [`Partition::dir`], without an allocation.
+    pub(crate) fn with_dir<T>(&self, read: impl FnOnce(&Path) -> T) -> T {
+        read(&self.dir.load())
     }
 
     pub(crate) fn integrity(&self) -> &Integrity {
@@ -335,6 +348,10 @@ impl Partition {
     }
 
     // Only the log's writer calls the following methods.
+
+    pub(super) fn publish_dir(&self, dir: &Path) {
+        self.dir.store(Arc::new(dir.to_owned()));
+    }
 
     pub(super) fn publish_replica_lag(&self, records: i64) {
         self.replica_lag.store(records, Ordering::Relaxed);

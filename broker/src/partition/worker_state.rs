@@ -266,7 +266,7 @@ impl WorkerState {
             let owner = Arc::clone(handle) as Arc<dyn FlushOwner>;
             let (partition, is_awaited) = (writer.partition(), writer.replica().is_move_planned());
             self.env.flushers.submit(
-                &partition.dir,
+                writer.log().dir_path(),
                 Flush { number, topic_id: partition.topic_id, syncs: writer.syncs, is_awaited, ticket, owner },
             );
         } else if let Some(due) = writer.flush_due() {

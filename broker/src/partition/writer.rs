@@ -36,6 +36,7 @@ mod guard;
 mod handover;
 mod leading;
 mod link;
+mod moving;
 mod ordering;
 mod rewind;
 #[cfg(test)]
@@ -147,7 +148,7 @@ impl PartitionWriter {
         let (is_budgeted, syncs) = (is_budgeted(&partition.config()), Syncs::of(&partition.config()));
 
         PartitionWriter {
-            unsynced: UnsyncedBytes::new(env.flushers.budget(&partition.dir, syncs)),
+            unsynced: UnsyncedBytes::new(env.flushers.budget(log.dir_path(), syncs)),
             is_budgeted,
             syncs,
             is_paused: false,
@@ -227,7 +228,7 @@ impl PartitionWriter {
         }
 
         if registration.has_successor && self.flush_under_way {
-            self.env.flushers.hurry(&self.partition.dir, self.partition.number);
+            self.env.flushers.hurry(self.log.dir_path(), self.partition.number);
         }
 
         let is_arriving = registration.adding.contains(&node) && !registration.isr.contains(&node);
@@ -322,7 +323,7 @@ impl PartitionWriter {
         self.publish_synced_counted();
         self.is_budgeted = is_budgeted(&configuration.topic);
         if std::mem::replace(&mut self.syncs, Syncs::of(&configuration.topic)) != self.syncs {
-            self.unsynced = UnsyncedBytes::new(self.env.flushers.budget(&self.partition.dir, self.syncs));
+            self.unsynced = UnsyncedBytes::new(self.env.flushers.budget(self.log.dir_path(), self.syncs));
         }
         self.log.set_config(configuration.log);
         self.partition.set_config(configuration.topic);
@@ -362,7 +363,7 @@ impl PartitionWriter {
     /// Stops serving. If the log directory still works, the replica is repaired; otherwise it waits for a restart.
     pub fn fail(&mut self) {
         if !self.partition.is_offline() {
-            error!(tp = %self.partition.tp(), dir = %self.partition.dir.display(), "partition is offline: an operation on its files failed");
+            error!(tp = %self.partition.tp(), dir = %self.log.dir_path().display(), "partition is offline: an operation on its files failed");
             self.partition.publish_offline();
             self.partition.integrity().failed(self.partition.tp(), Cause::Io);
         }

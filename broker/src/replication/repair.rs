@@ -67,7 +67,7 @@ impl ReplicaRepair {
     pub(super) async fn close_failed(&mut self) {
         let partitions = &self.manager.partitions;
         let mut causes = std::mem::take(&mut partitions.integrity.state().failed);
-        let works = |partition: &Partition| self.dirs.at(&partition.dir).is_some_and(|dir| !dir.is_offline());
+        let works = |partition: &Partition| self.dirs.at(&partition.dir()).is_some_and(|dir| !dir.is_offline());
         let found = causes.keys().filter_map(|tp| partitions.partition(tp.topic.as_str(), tp.partition));
         let failed: Vec<_> = found.filter(|partition| partition.is_offline() && works(partition)).collect();
         if failed.is_empty() {
@@ -77,17 +77,17 @@ impl ReplicaRepair {
         let (mut closing, mut released) = (Vec::new(), Vec::new());
         for writer in self.manager.workers().release_all(&failed).await {
             let partition = Arc::clone(writer.partition());
-            let (tp, dir) = (partition.tp(), self.dirs.at(&partition.dir).cloned());
+            let (tp, dir) = (partition.tp(), self.dirs.at(&partition.dir()).cloned());
             let Some((dir, cause)) = dir.zip(causes.remove(&tp)) else { continue };
             let replica = DamagedReplica {
                 topic_id: partition.topic_id,
-                dir: partition.dir.clone(),
+                dir: partition.dir(),
                 cause: cause.clone(),
                 active_epoch: writer.replica().known_epoch(),
                 job: Job::Running,
             };
             partitions.integrity.damaged(tp.clone(), replica);
-            self.dirs.discount(&partition.dir);
+            self.dirs.discount(&partition.dir());
             closing.push((dir, tp, cause, writer.into_log(ErrorCode::KafkaStorageError)));
             released.push(partition);
         }
@@ -119,10 +119,10 @@ impl ReplicaRepair {
             let registered = image.partition(tp.topic.as_str(), tp.partition);
             let has_no_source = registered.is_some_and(|found| found.isr.is_empty() && found.elr.is_empty());
             let partition = manager.partitions.partition(tp.topic.as_str(), tp.partition);
-            let Some(partition) = partition.filter(|found| has_no_source && path.starts_with(&found.dir)) else {
+            let Some(partition) = partition.filter(|found| has_no_source && path.starts_with(found.dir())) else {
                 return true;
             };
-            let bytes = dirs.at(&partition.dir).and_then(|dir| dir.damaged_copy_bytes(path, partition.topic_id).ok());
+            let bytes = dirs.at(&partition.dir()).and_then(|dir| dir.damaged_copy_bytes(path, partition.topic_id).ok());
             let is_better = bytes.is_some_and(|bytes| bytes > partition.view().size_bytes());
             if is_better {
                 let cause = Cause::NoSource(path.clone());

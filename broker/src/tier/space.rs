@@ -91,7 +91,7 @@ fn reliefs(manager: &ReplicaManager) -> Vec<(Arc<Partition>, Relief)> {
     let (all, mut reliefs) = (manager.partitions.all(), Vec::new());
     for (path, volume) in manager.resources.volumes() {
         let tiered = all.iter().filter_map(|partition| {
-            let (end, uploads) = uploads_of(partition).filter(|_| partition.dir == path)?;
+            let (end, uploads) = uploads_of(partition).filter(|_| partition.is_in(&path))?;
             Some((partition, (Footprint::of(&partition.view().segment_extents(), end), uploads)))
         });
         let (partitions, replicas): (Vec<_>, Vec<_>) = tiered.unzip();
@@ -176,7 +176,7 @@ pub(crate) fn measure(manager: &ReplicaManager) -> TieredSpace {
             continue;
         };
         if space.uses_bucket {
-            *space.uploaded_bytes.entry(partition.dir.display().to_string()).or_default() += match uploads {
+            *space.uploaded_bytes.entry(partition.dir().display().to_string()).or_default() += match uploads {
                 Uploads::Allowed | Uploads::Delayed => size_bytes.saturating_sub(tail_bytes),
                 Uploads::Paused => Footprint::of(&view.segment_extents(), end).evictable_bytes,
             };

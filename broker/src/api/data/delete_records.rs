@@ -53,16 +53,19 @@ pub(crate) async fn handle(
         let moved = join_all(moves).await;
         // A checkpoint holds every log of its directory, so it is written once for all of them.
         let mut checkpoints = BTreeMap::new();
-        for (partition, _) in moved.iter().flatten().filter(|(_, start)| !start.is_durable) {
-            if let Entry::Vacant(entry) = checkpoints.entry(partition.dir.clone()) {
-                entry.insert(services.checkpoint_log_starts(&partition.dir).await);
+        let moved = Vec::from_iter(
+            moved.into_iter().map(|one| one.map(|(partition, start)| (partition.dir(), partition, start))),
+        );
+        for (dir, ..) in moved.iter().flatten().filter(|(.., start)| !start.is_durable) {
+            if let Entry::Vacant(entry) = checkpoints.entry(dir.clone()) {
+                entry.insert(services.checkpoint_log_starts(dir).await);
             }
         }
         let checkpoints = &checkpoints;
         let outcomes = join_all(moved.into_iter().map(|moved| async move {
-            let (partition, start) = moved?;
+            let (dir, partition, start) = moved?;
             if !start.is_durable {
-                checkpoints[&partition.dir]?;
+                checkpoints[&dir]?;
             }
             if partition.tier.load().is_some_and(|tier| tier.history().is_some()) {
                 return Ok(partition.log_start_offset());

@@ -46,7 +46,7 @@ pub(super) async fn sample(services: &Services, cx: &RequestContext, dir: &str) 
 
 /// The logs that grow. A disk at its limit admits writes in bursts, so one interval may have none.
 async fn watch(services: &Services, dir: &Path) -> Vec<Growth> {
-    let in_dir = services.partitions.all().into_iter().filter(|partition| partition.dir == dir);
+    let in_dir = services.partitions.all().into_iter().filter(|partition| partition.is_in(dir));
     let before = Vec::from_iter(in_dir.map(|one| (one.view().log_end_offset(), one.view().size_bytes(), one)));
     for _ in 0..INTERVAL_COUNT_MAX {
         tokio::time::sleep(INTERVAL).await;

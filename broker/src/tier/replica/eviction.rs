@@ -51,7 +51,7 @@ pub(super) async fn run(manager: &ReplicaManager, dirs: &Arc<LogDirs>) {
         }
         let mut all_due = Vec::new();
         for partition in manager.partitions.all() {
-            let is_nearly_full = full.contains(&partition.dir);
+            let is_nearly_full = full.contains(&partition.dir());
             if is_due || is_nearly_full || limited.contains_key(&partition.number) {
                 match due(manager, Arc::clone(&partition), is_nearly_full).await {
                     Some(due) => all_due.push(due),

@@ -187,7 +187,7 @@ impl Restarts<'_> {
     }
 
     fn stray_path(&self, partition: &Partition) -> PathBuf {
-        let dir = self.dirs.at(&partition.dir).expect("a partition lies in one of the log directories");
+        let dir = self.dirs.at(&partition.dir()).expect("a partition lies in one of the log directories");
         dir.new_stray_path(&partition.tp())
     }
 }
