@@ -319,6 +319,18 @@ impl Cluster {
         self.until_applied();
     }
 
+    /// Restarts a broker with these in `broker.log_dirs`.
+    pub fn restart_with_log_dirs(&mut self, broker: usize, dirs: &[&Path]) {
+        let path = &self.brokers[broker].config;
+        let config = fs::read_to_string(path).expect("a configuration file");
+        let config = Vec::from_iter(config.lines().filter(|line| !line.starts_with("log_dirs"))).join("\n");
+        let config = config.replacen("[broker]\n", &format!("[broker]\nlog_dirs = {dirs:?}\n"), 1);
+        fs::write(path, config + "\n").expect("a configuration file");
+        self.stop(broker);
+        self.restart(broker);
+        self.until_applied();
+    }
+
     /// Kills every node, empties its disk, runs `cluster restore --from` for the first coordinator, and starts all again.
     pub fn wipe_and_restore(&mut self, url: &str) {
         for process in self.brokers.iter_mut().chain(&mut self.coordinators) {

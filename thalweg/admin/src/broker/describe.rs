@@ -12,11 +12,18 @@ pub struct BrokerDetails {
     pub replica_count: usize,
     pub out_of_sync_count: usize,
     pub dirs: Vec<LogDir>,
+    /// The paths of those that drain. Only [`BrokerDetails::fetch`] finds them.
+    pub draining: Vec<String>,
 }
 
 impl BrokerDetails {
     pub async fn fetch(admin: &Admin, cluster: &Metadata, broker: &BrokerInfo) -> Result<BrokerDetails, Failure> {
-        Ok(BrokerDetails::new(cluster, broker, admin.log_dirs(broker.node).await?))
+        let mut details = BrokerDetails::new(cluster, broker, admin.log_dirs(broker.node).await?);
+        if details.dirs.len() > 1 {
+            let reports = thalweg_calls::log_dir_reports(admin, broker.node).await?.unwrap_or_default();
+            details.draining.extend(reports.into_iter().filter(|dir| dir.is_draining).map(|dir| dir.path));
+        }
+        Ok(details)
     }
 
     pub fn new(cluster: &Metadata, broker: &BrokerInfo, dirs: Vec<LogDir>) -> BrokerDetails {
@@ -29,6 +36,7 @@ impl BrokerDetails {
             replica_count: count(&|partition| partition.replicas.contains(&node)),
             out_of_sync_count: count(&|partition| partition.replicas.contains(&node) && !partition.isr.contains(&node)),
             dirs,
+            draining: Vec::new(),
             broker: broker.clone(),
         }
     }

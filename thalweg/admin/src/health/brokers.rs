@@ -11,6 +11,7 @@ use thalweg_model::{ErrorCode, NodeId};
 
 use super::{ADMIN_BROKER, Check, Examination, Fault, RequestError, in_time, replicas};
 use crate::commands::Commands;
+use crate::rebalance::log_dirs::SPREAD_PERCENT_MIN;
 
 pub(crate) fn controller(cluster: &Metadata, commands: &Commands) -> Check {
     let name = ADMIN_BROKER;
@@ -137,7 +138,7 @@ pub(crate) async fn examine(admin: &Admin, id: NodeId, commands: &Commands) -> E
         }
     };
     found.checks.extend(lag.filter(|lag| lag.is_behind).map(|lag| lagging(id, &lag)));
-    found.checks.extend(dirs.iter().map(|dir| disk(id, dir, health.reserve_bytes, commands)));
+    found.checks.extend(dirs.iter().map(|dir| disk(id, dir, &dirs, health.reserve_bytes, commands)));
     found.checks.extend(damaged);
     if health.is_cut_off {
         found.checks.push(
@@ -190,7 +191,8 @@ fn free_percent(usable_bytes: u64, total_bytes: u64) -> u64 {
     usable_bytes.saturating_mul(100) / total_bytes.max(1)
 }
 
-fn disk(id: NodeId, dir: &LogDir, reserve_bytes: u64, commands: &Commands) -> Check {
+/// `all`: the directories of the broker.
+fn disk(id: NodeId, dir: &LogDir, all: &[LogDir], reserve_bytes: u64, commands: &Commands) -> Check {
     let check = |state: &str| Check::new("the log directory has room", format!("broker {id} {}: {state}", dir.path));
     let subject = format!("log directory {} of broker {id}", dir.path);
     let describe = commands.line(&format!("broker describe {id}"));
@@ -205,7 +207,8 @@ fn disk(id: NodeId, dir: &LogDir, reserve_bytes: u64, commands: &Commands) -> Ch
     let is_full = usable < reserve_bytes;
     let problem = if is_full {
         format!("{subject} is full and refuses writes: {free} free, log.dir.reserve.bytes is {}", bytes(reserve_bytes))
-    } else if percent < FREE_PERCENT_MIN {
+    } else if percent < FREE_PERCENT_MIN || usable < reserve_bytes.saturating_add(reserve_bytes / 8) {
+        // On a small disk, batches no longer fit above the reserve while that share is free.
         format!("{subject} is nearly full: {free} ({percent} %) free")
     } else {
         return check;
@@ -218,7 +221,21 @@ fn disk(id: NodeId, dir: &LogDir, reserve_bytes: u64, commands: &Commands) -> Ch
         None => format!("see {describe}"),
     };
     let used = format!("partitions use {} of {}", bytes(dir.size_bytes()), bytes(total));
-    let remedy = format!("add or free space, or lower retention; {used}, {look}");
+    let has_room = |other: &&LogDir| {
+        let space = other.total_bytes.zip(other.usable_bytes);
+        space.is_some_and(|(total, usable)| {
+            usable / 2 > reserve_bytes && free_percent(usable, total) > percent + SPREAD_PERCENT_MIN
+        })
+    };
+    let even_out =
+        format!("{}, then {}", commands.line("rebalance plan --goals bytes"), commands.line("rebalance apply"));
+    let remedy = match all.iter().find(has_room) {
+        Some(other) => format!("{} has room; move replicas there with {even_out}", other.path),
+        None => format!(
+            "add or free space, or lower retention; {used}, {look}. To add a disk, list it in broker.log_dirs together with \
+             the present directories, and restart the broker"
+        ),
+    };
     check.failing(problem, remedy).explaining(is_full.then_some(id)).tolerated_if(!is_full)
 }
 

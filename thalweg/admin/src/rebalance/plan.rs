@@ -7,9 +7,11 @@ use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::{Order, PlanStep};
 use thalweg_common::format::bytes;
 use thalweg_coordinator::planner::{self, Cluster, Goals, Move, Reason};
+use thalweg_inspect::log_dirs::DirMove;
 use thalweg_model::collect::CollectTree;
 use thalweg_model::{ErrorCode, NodeId};
 
+use super::log_dirs;
 use super::progress::skip_deleted;
 use super::shares::{ShareChange, limits, shares};
 use super::situation::Situation;
@@ -23,6 +25,8 @@ pub struct PlanFile {
     version: u32,
     cluster_id: String,
     pub steps: Vec<PlanStep>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub log_dir_moves: Vec<DirMove>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -204,7 +208,16 @@ pub fn risk(situation: &Situation, steps: &[PlanStep]) -> String {
 
 impl PlanFile {
     pub fn new(situation: &Situation, steps: Vec<PlanStep>) -> PlanFile {
-        PlanFile { version: VERSION, cluster_id: situation.report.cluster_id.clone(), steps }
+        PlanFile { version: VERSION, cluster_id: situation.report.cluster_id.clone(), steps, log_dir_moves: Vec::new() }
+    }
+
+    /// Adds moves between log directories, except those of replicas that leave their broker.
+    pub fn add_log_dir_moves(&mut self, moves: Vec<DirMove>) {
+        let targets =
+            BTreeMap::from_iter(self.steps.iter().map(|step| ((step.topic.as_str(), step.partition), &step.to)));
+        let stays =
+            |one: &DirMove| targets.get(&(one.topic.as_str(), one.partition)).is_none_or(|to| to.contains(&one.broker));
+        self.log_dir_moves.extend(moves.into_iter().filter(stays));
     }
 
     /// Starts the moves, if there are any. Removes those of topics that have been deleted.
@@ -216,15 +229,18 @@ impl PlanFile {
                     let report = thalweg_calls::confirmed_placement(admin, |_| true).await?;
                     notes.push(skip_deleted(&report, &mut self.steps).ok_or(refusal)?);
                 }
-                result => return Ok(result?),
+                result => {
+                    result?;
+                    break;
+                }
             }
         }
-        Ok(())
+        log_dirs::start(admin, &self.log_dir_moves, notes).await
     }
 
     /// # Errors
     /// It is for another cluster, or of another version.
-    fn check(&self, cluster_id: &str) -> Result<(), Failure> {
+    pub fn check(&self, cluster_id: &str) -> Result<(), Failure> {
         if self.version != VERSION {
             let message = format!(
                 "the plan has version {}, but only {VERSION} is supported; run `thalweg rebalance plan` again",

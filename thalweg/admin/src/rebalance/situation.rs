@@ -6,11 +6,14 @@ use std::time::Duration;
 use thalweg_client::ClientError;
 use thalweg_client::admin::placement::PlacementReport;
 use thalweg_client::admin::{Admin, LogDir};
+use thalweg_common::format::bytes;
 use thalweg_coordinator::planner::{Broker, Cluster, Flow, Partition};
+use thalweg_inspect::log_dirs::{DirMove, DirReport};
 use thalweg_inspect::tiering::TieredSpace;
 use thalweg_model::NodeId;
 use tokio::time::{Instant, sleep};
 
+use super::log_dirs::{self, Disk, Replica};
 use crate::Notes;
 use crate::failure::Failure;
 use crate::traffic::Traffic;
@@ -24,8 +27,10 @@ pub struct Situation {
     tails: BTreeMap<(String, i32), u64>,
     /// By broker, without the replicas.
     spaces: BTreeMap<i32, TieredSpace>,
-    /// By broker: those that are online.
+    /// By broker: those that are online and do not drain.
     dirs: BTreeMap<i32, Vec<LogDir>>,
+    /// Of the brokers that have several directories, and can move replicas between them.
+    dir_reports: BTreeMap<i32, Vec<DirReport>>,
     /// `None` while some of it is unknown.
     traffic: Option<Traffic>,
 }
@@ -71,7 +76,7 @@ impl Situation {
         };
 
         let (mut sizes, mut tails) = (BTreeMap::new(), BTreeMap::new());
-        let (mut spaces, mut dirs) = (BTreeMap::new(), BTreeMap::new());
+        let (mut spaces, mut dirs, mut dir_reports) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         for id in serving(&report) {
             let mut online = admin.log_dirs(NodeId(id)).await?;
             for (tp, bytes) in online.iter().flat_map(|dir| &dir.partitions) {
@@ -79,6 +84,12 @@ impl Situation {
                 *known = u64::max(*bytes, *known);
             }
             online.retain(|dir| dir.error.is_none());
+            if online.len() > 1
+                && let Some(reports) = thalweg_calls::log_dir_reports(admin, NodeId(id)).await?
+            {
+                online.retain(|dir| reports.iter().any(|report| report.path == dir.path && !report.is_draining));
+                dir_reports.insert(id, reports);
+            }
             dirs.insert(id, online);
 
             let mut space = thalweg_calls::tiered_space(admin, NodeId(id)).await?;
@@ -88,7 +99,7 @@ impl Situation {
             }
             spaces.insert(id, space);
         }
-        Ok(Situation { report, sizes, tails, spaces, dirs, traffic })
+        Ok(Situation { report, sizes, tails, spaces, dirs, dir_reports, traffic })
     }
 
     pub fn knows_traffic(&self) -> bool {
@@ -137,7 +148,75 @@ impl Situation {
         cluster
     }
 
-    /// A broker counts with its fullest volume, because a plan does not choose the directory.
+    /// Plans the moves that even out the disks of each broker, and from now on describes the disks as they will be then.
+    /// What keeps them uneven joins `notes`.
+    pub fn even_out_log_dirs(&mut self, notes: &mut Notes) -> Vec<DirMove> {
+        let mut moves = Vec::new();
+        for (broker, reports) in std::mem::take(&mut self.dir_reports) {
+            if log_dirs::is_moving(&reports) {
+                notes.push(format!(
+                    "broker {broker} is moving replicas between its disks, so the plan leaves them as they are"
+                ));
+                continue;
+            }
+            notes.extend(log_dirs::idle_drains(broker, &reports));
+            let mut dirs = self.dirs.remove(&broker).unwrap_or_default();
+            let disk = |dir: &LogDir| {
+                let Volume { total_bytes, free_bytes } = self.volume(NodeId(broker), dir)?;
+                let room_bytes = reports.iter().find(|report| report.path == dir.path)?.room_bytes;
+                Some(Disk { total_bytes, used_bytes: total_bytes.saturating_sub(free_bytes), room_bytes })
+            };
+            let disks: Vec<Disk> = dirs.iter().map(disk).collect::<Option<_>>().unwrap_or_default();
+            let held = dirs
+                .iter()
+                .take(disks.len())
+                .enumerate()
+                .flat_map(|(disk, dir)| dir.partitions.iter().map(move |held| (disk, held)));
+            let (names, replicas): (Vec<_>, Vec<_>) = held
+                .map(|(disk, (tp, &size_bytes))| {
+                    let used_bytes =
+                        self.copied_bytes(tp.topic.as_str(), tp.partition.0, NodeId(broker)).min(size_bytes);
+                    (tp.clone(), Replica { disk, size_bytes, used_bytes })
+                })
+                .unzip();
+
+            for (position, to) in log_dirs::even_out(&disks, &replicas) {
+                let (tp, Replica { disk: from, size_bytes, used_bytes }) = (&names[position], replicas[position]);
+                dirs[from].partitions.remove(tp);
+                dirs[from].usable_bytes = dirs[from].usable_bytes.map(|free| free.saturating_add(used_bytes));
+                dirs[to].partitions.insert(tp.clone(), size_bytes);
+                dirs[to].usable_bytes = dirs[to].usable_bytes.map(|free| free.saturating_sub(used_bytes));
+                let (topic, from, to) = (tp.topic.to_string(), dirs[from].path.clone(), dirs[to].path.clone());
+                moves.push(DirMove { broker, topic, partition: tp.partition.0, from, to, bytes: size_bytes });
+            }
+            notes.extend(self.unrelieved(broker, &dirs, &reports));
+            self.dirs.insert(broker, dirs);
+        }
+        moves
+    }
+
+    /// A note for each directory that is full, and stays much fuller than another one.
+    fn unrelieved(&self, broker: i32, dirs: &[LogDir], reports: &[DirReport]) -> Notes {
+        let fill = |dir: &LogDir| Some(self.volume(NodeId(broker), dir)?.fill_percent());
+        let lowest = dirs.iter().filter_map(fill).min().unwrap_or(0);
+        let notes = dirs.iter().filter_map(|dir| {
+            let report = reports.iter().find(|report| report.path == dir.path)?;
+            let is_unchanged = report.replica_count == dir.partitions.len() as u64;
+            let percent = fill(dir).filter(|percent| *percent >= lowest + log_dirs::SPREAD_PERCENT_MIN)?;
+            let (tp, size) = dir.partitions.iter().max_by_key(|(_, size)| **size)?;
+            (percent >= FILL_LIMIT_PERCENT_MIN || (report.room_bytes == 0 && is_unchanged)).then(|| {
+                format!(
+                    "{} of broker {broker} stays {percent} % full, and no move to its other disks helps. Its largest replica is \
+                     {tp} with {}; trim that, lower its retention, add a larger disk, or remove other files",
+                    dir.path,
+                    bytes(*size)
+                )
+            })
+        });
+        notes.collect()
+    }
+
+    /// A broker counts with its fullest volume, because a move between brokers does not choose the directory.
     fn describe_disks(&self, broker: &mut Broker, names: &[(&str, i32)], limit_percent: u64) {
         let Some((dir, Volume { total_bytes, free_bytes })) = self.fullest_dir(broker.id) else { return };
         let kept_bytes = total_bytes / 100 * (100 - limit_percent);
@@ -156,11 +235,13 @@ impl Situation {
     }
 
     fn fullest_dir(&self, broker: NodeId) -> Option<(&LogDir, Volume)> {
-        let volumes = self.dirs.get(&broker.0)?.iter().filter_map(|dir| {
-            let free_bytes = dir.usable_bytes?.saturating_add(self.uploaded_bytes(broker, &dir.path));
-            Some((dir, Volume { total_bytes: dir.total_bytes.filter(|total| *total > 0)?, free_bytes }))
-        });
+        let volumes = self.dirs.get(&broker.0)?.iter().filter_map(|dir| Some((dir, self.volume(broker, dir)?)));
         volumes.max_by_key(|(_, volume)| volume.fill_percent())
+    }
+
+    fn volume(&self, broker: NodeId, dir: &LogDir) -> Option<Volume> {
+        let free_bytes = dir.usable_bytes?.saturating_add(self.uploaded_bytes(broker, &dir.path));
+        Some(Volume { total_bytes: dir.total_bytes.filter(|total| *total > 0)?, free_bytes })
     }
 
     /// Bytes of one replica.

@@ -73,13 +73,14 @@ fn print(details: &BrokerDetails, configs: &[ConfigEntry], all_configs: bool) ->
     print_line("")?;
     let mut table = Table::new(&["LOG-DIR", "PARTITIONS", "SIZE", "FREE", "OF", "STATE"]);
     for dir in &details.dirs {
+        let state = if details.draining.contains(&dir.path) { "draining" } else { "online" };
         table.row(vec![
             dir.path.clone(),
             dir.partitions.len().to_string(),
             bytes(dir.size_bytes()),
             dir.usable_bytes.map_or("-".to_owned(), bytes),
             dir.total_bytes.map_or("-".to_owned(), bytes),
-            dir.error.as_ref().map_or("online".to_owned(), ToString::to_string),
+            dir.error.as_ref().map_or(state.to_owned(), ToString::to_string),
         ]);
     }
     table.print()?;

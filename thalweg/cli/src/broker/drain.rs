@@ -6,17 +6,22 @@ use clap::Args;
 use thalweg_admin::broker::drain;
 use thalweg_admin::broker::removal::continue_drain;
 use thalweg_admin::failure::Failure;
+use thalweg_admin::rebalance::log_dirs;
 use thalweg_client::admin::Admin;
 
 use crate::shared::connection::Connection;
 use crate::shared::outage::read_with_retries;
 use crate::shared::output::{note, with_notes};
+use crate::shared::watch_log_dirs;
 use crate::shared::watch_plan::{LineOptions, follow, line};
 
 #[derive(Debug, Args)]
 pub(crate) struct Drain {
     #[arg(value_name = "BROKER")]
     id: i32,
+    /// Empty only this log directory, into the broker's other ones
+    #[arg(long, value_name = "PATH")]
+    log_dir: Option<String>,
     /// Return as soon as the moves have started
     #[arg(long)]
     no_wait: bool,
@@ -27,6 +32,9 @@ pub(crate) struct Drain {
 impl Drain {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
+        if let Some(path) = &self.log_dir {
+            return self.drain_log_dir(&admin, path).await;
+        }
         let moves = with_notes(async |notes| drain::start(&admin, self.id, notes).await).await?;
         if !moves.steps.is_empty() {
             if self.no_wait {
@@ -52,6 +60,17 @@ impl Drain {
             }
             // Each step reads the placement of the whole cluster.
             tokio::time::sleep((started.elapsed() * 4).clamp(PAUSE, PROGRESS_INTERVAL)).await;
+        }
+        Ok(())
+    }
+
+    async fn drain_log_dir(&self, admin: &Admin, path: &str) -> Result<(), Failure> {
+        log_dirs::set_draining(admin, self.id, path, true).await?;
+        note(&format!(
+            "{path} is draining and gets no new replicas; its moves continue if this command is interrupted"
+        ));
+        if !self.no_wait {
+            note(&log_dirs::drained(self.id, path, &watch_log_dirs::follow(admin, self.id).await?)?);
         }
         Ok(())
     }

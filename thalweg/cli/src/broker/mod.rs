@@ -22,10 +22,10 @@ pub(crate) enum BrokerCommand {
     List(list::List),
     /// Show a broker's partitions, disks and configuration
     Describe(describe::Describe),
-    /// Move all replicas off a broker and assign it no new ones
+    /// Move all replicas off a broker, or off one of its disks, and assign it no new ones
     Drain(drain::Drain),
     /// Stop draining
-    Undrain(OneBroker),
+    Undrain(undrain::Undrain),
     /// Assign no new replicas to a broker; it keeps its current ones
     Cordon(OneBroker),
     /// Allow new replicas on a broker again

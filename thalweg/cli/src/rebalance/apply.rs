@@ -12,6 +12,7 @@ use thalweg_common::text_file;
 
 use crate::shared::connection::Connection;
 use crate::shared::output::{note, with_notes};
+use crate::shared::watch_log_dirs;
 use crate::shared::watch_plan::watch;
 
 #[derive(Debug, Args)]
@@ -57,13 +58,21 @@ impl Apply {
             }
         };
         with_notes(async |notes| file.start(&admin, notes).await).await?;
-        let steps = file.steps;
-        if steps.is_empty() {
+        let (steps, log_dir_moves) = (file.steps, file.log_dir_moves);
+        let count = steps.len() + log_dir_moves.len();
+        if count == 0 {
             note("the plan moves nothing");
             return Ok(());
         }
-        note(&format!("started {} move(s); they continue if this command is interrupted", steps.len()));
-        if self.no_wait { Ok(()) } else { watch(&admin, &steps).await }
+        note(&format!("started {count} move(s); they continue if this command is interrupted"));
+        if !self.no_wait && !steps.is_empty() {
+            watch(&admin, &steps).await?;
+        }
+        if self.no_wait || log_dir_moves.is_empty() {
+            Ok(())
+        } else {
+            watch_log_dirs::watch(&admin, &log_dir_moves).await
+        }
     }
 }
 

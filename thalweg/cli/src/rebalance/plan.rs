@@ -13,6 +13,7 @@ use thalweg_admin::rebalance::situation::Situation;
 use thalweg_common::file_argument;
 use thalweg_common::format::{bytes, list};
 use thalweg_common::text::last_argument;
+use thalweg_inspect::log_dirs::DirMove;
 
 use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, note, print_line, print_report, with_notes};
@@ -40,7 +41,7 @@ impl Plan {
         let admin = self.connection.open().await?.admin();
         let goals: Vec<Goal> = self.goals.iter().map(|goal| goal.0).collect();
         let with_traffic = goals.contains(&Goal::Traffic);
-        let situation = with_notes(async |notes| Situation::fetch(&admin, with_traffic, notes).await).await?;
+        let mut situation = with_notes(async |notes| Situation::fetch(&admin, with_traffic, notes).await).await?;
         if let Some(plan) = &situation.report.plan {
             return Err(Failure::failed(format!(
                 "plan {} is in progress; wait with `thalweg rebalance status --watch`, or run `thalweg rebalance cancel`",
@@ -48,8 +49,16 @@ impl Plan {
             )));
         }
         let grow_to = self.grow_to.map_or(0, usize::from);
-        let made = plan::plan_moves(&situation, plan::goals(&goals), grow_to);
-        let file = PlanFile::new(&situation, made.steps.clone());
+        // First, because a disk that another of its broker can relieve needs no move between brokers.
+        let mut log_dir_limits = Vec::new();
+        let log_dir_moves = match goals.contains(&Goal::Bytes) {
+            true => situation.even_out_log_dirs(&mut log_dir_limits),
+            false => Vec::new(),
+        };
+        let mut made = plan::plan_moves(&situation, plan::goals(&goals), grow_to);
+        made.limits.append(&mut log_dir_limits);
+        let mut file = PlanFile::new(&situation, made.steps.clone());
+        file.add_log_dir_moves(log_dir_moves);
         let text = serde_json::to_string_pretty(&file)? + "\n";
         let is_piped = file_argument::is_dash(&self.out);
         let saved = if is_piped { Ok(()) } else { fs::write(&self.out, &text) };
@@ -71,7 +80,7 @@ impl Plan {
             file_argument::write_to_stdout(text.as_bytes())?;
         }
         let shares = share_table(&made.brokers).render();
-        if made.steps.is_empty() {
+        if made.steps.is_empty() && file.log_dir_moves.is_empty() {
             let is_even = made.stuck.is_empty() && made.limits.is_empty();
             note(if is_even { "nothing to move: the cluster meets the goals" } else { "nothing to move" });
             if !is_piped {
@@ -79,7 +88,9 @@ impl Plan {
             }
             return saved;
         }
-        let summary = summary(&situation, &made, &shares);
+        let between_brokers = (!made.steps.is_empty()).then(|| summary(&situation, &made, &shares));
+        let summary =
+            Vec::from_iter(between_brokers.into_iter().chain(log_dir_summary(&file.log_dir_moves))).join("\n\n");
         if is_piped {
             note(&summary);
             return Ok(());
@@ -123,6 +134,18 @@ fn summary(situation: &Situation, Moves { steps, .. }: &Moves, shares: &str) -> 
     )
 }
 
+fn log_dir_summary(moves: &[DirMove]) -> Option<String> {
+    let mut table = Table::new(&["PARTITION", "BROKER", "FROM", "TO", "BYTES"]);
+    for DirMove { broker, topic, partition, from, to, bytes: size } in moves.iter().take(SHOWN_MAX) {
+        table.row(vec![format!("{topic}-{partition}"), broker.to_string(), from.clone(), to.clone(), bytes(*size)]);
+    }
+    let more = if moves.len() > SHOWN_MAX { "... and more, all of them in the file\n" } else { "" };
+    let (count, copied) = (moves.len(), bytes(moves.iter().map(|one| one.bytes).sum()));
+    (count > 0).then(|| {
+        format!("{}{more}\n{count} replicas move to another disk of their broker, {copied} in all", table.render())
+    })
+}
+
 fn share_table(brokers: &[ShareChange]) -> Table {
     let cells = |share: &Share| {
         let rate = |rate: Option<u64>| rate.map_or_else(|| "unknown".to_owned(), |rate| bytes(rate) + "/s");
@@ -152,7 +175,7 @@ impl ValueEnum for GoalValue {
         Some(PossibleValue::new(self.0.name()).help(match self.0 {
             Goal::Racks => "Replicas of one partition in different racks",
             Goal::Replicas => "Equal replica counts, of each topic and in all",
-            Goal::Bytes => "Equal disk usage, and relief of full disks",
+            Goal::Bytes => "Equal disk usage, also within a broker, and relief of full disks",
             Goal::Traffic => "Equal traffic in and out",
             Goal::Leaders => "Equal leader counts, of each topic and in all",
         }))

@@ -1,12 +1,18 @@
 //! `thalweg rebalance status`.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
+use serde::Serialize;
 use thalweg_admin::failure::Failure;
-use thalweg_admin::rebalance::progress::{progress_of, status_view};
+use thalweg_admin::rebalance::log_dirs;
+use thalweg_admin::rebalance::progress::{StatusView, progress_of, status_view};
 use thalweg_common::format::{bytes, list};
+use thalweg_inspect::log_dirs::DirReport;
 
 use crate::shared::connection::Connection;
-use crate::shared::output::{Output, Table, note, print_line, print_report};
+use crate::shared::output::{Output, Table, note, print_line, print_report, with_notes};
+use crate::shared::watch_log_dirs;
 use crate::shared::watch_plan::{self, LineOptions, watch};
 
 #[derive(Debug, Args)]
@@ -20,20 +26,43 @@ pub(crate) struct Status {
     output: Output,
 }
 
+#[derive(Serialize)]
+struct View<'a> {
+    #[serde(flatten)]
+    plan: StatusView<'a>,
+    /// Of the brokers that are moving replicas between them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    log_dirs: BTreeMap<i32, Vec<DirReport>>,
+}
+
 impl Status {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let report = admin.placement().await?;
-        if self.output.format.is_data() && !(self.watch && report.plan.is_some()) {
-            return print_report(self.output.format, &status_view(&admin, &report).await);
+        let log_dirs = with_notes(async |notes| log_dirs::moving(&admin, &report, notes).await).await;
+        let is_idle = report.plan.is_none() && log_dirs.is_empty();
+        if self.watch && !is_idle {
+            if let Some(plan) = &report.plan {
+                watch(&admin, &plan.steps).await?;
+            }
+            for id in log_dirs.keys() {
+                let dirs = watch_log_dirs::follow(&admin, *id).await?;
+                for one in dirs.iter().flat_map(|dir| &dir.stuck) {
+                    note(&format!("{}-{} on broker {id} did not move: {}", one.topic, one.partition, one.cause));
+                }
+            }
+            return Ok(());
         }
+        if self.output.format.is_data() {
+            return print_report(self.output.format, &View { plan: status_view(&admin, &report).await, log_dirs });
+        }
+        log_dirs.iter().try_for_each(|(id, dirs)| print_line(&log_dirs::progress(*id, dirs)))?;
         let Some(plan) = &report.plan else {
-            note("no plan is in progress");
+            if is_idle {
+                note("no plan is in progress");
+            }
             return Ok(());
         };
-        if self.watch {
-            return watch(&admin, &plan.steps).await;
-        }
         let progress = progress_of(&admin, &report, &plan.steps).await;
         print_line(&format!("plan {}: {}", plan.id, watch_plan::line(&progress, LineOptions::default())))?;
         if self.output.format.is_wide() {

@@ -21,4 +21,5 @@ pub(crate) mod stop;
 pub(crate) mod stopped_node;
 pub(crate) mod suggest;
 mod typed;
+pub(crate) mod watch_log_dirs;
 pub(crate) mod watch_plan;
