@@ -129,7 +129,11 @@ impl Metrics {
             fetched_bytes: counter(r, "fetched_bytes", "record bytes answered to consumers"),
             replica_bytes_sent: counter(r, "replica_bytes_sent", "record bytes answered to followers"),
             replicated_bytes: counter(r, "replicated_bytes", "record bytes copied from leaders"),
-            moved_bytes: counter(r, "moved_bytes", "record bytes copied for replicas on their way to this broker or between its disks"),
+            moved_bytes: counter(
+                r,
+                "moved_bytes",
+                "record bytes copied for replicas on their way to this broker or between its disks",
+            ),
             cleaner: cleaner::CleanerMetrics::new(r),
             shares: shares::ShareMetrics::new(r),
             scrubbed_bytes: counter(r, "scrubbed_bytes", "record bytes that the scrub has verified"),

@@ -162,8 +162,7 @@ async fn write_recovery_points(dirs: &Arc<LogDirs>) {
 async fn write_high_watermarks(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
     let (services, dirs) = (Arc::clone(services), Arc::clone(dirs));
     let written = tokio::task::spawn_blocking(move || {
-        let used: BTreeSet<PathBuf> =
-            services.partitions.all().iter().map(|partition| partition.dir()).collect_tree();
+        let used: BTreeSet<PathBuf> = services.partitions.all().iter().map(|partition| partition.dir()).collect_tree();
         for dir in dirs.all().iter().filter(|dir| !dir.is_offline() && used.contains(dir.path())) {
             let current = || {
                 let own = services.partitions.all().into_iter().filter(|partition| partition.is_in(dir.path()));
