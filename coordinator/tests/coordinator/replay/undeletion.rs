@@ -11,8 +11,14 @@ pub(super) fn commands() -> impl Strategy<Value = Kind> {
     ]
 }
 
-/// Deletes each of three topics, and restores it under its name, in place of another one, or not at all.
+/// Unfences the brokers. Then deletes each of three topics, and restores it under its name, in place of another one, or
+/// not at all.
 pub(super) fn command_at(state: &State, step: u64) -> Kind {
+    let Some(step) = step.checked_sub(UNFENCING_COUNT) else {
+        let brokers = Vec::from_iter(state.brokers().map(|(_, broker)| broker));
+        let broker = brokers[step as usize % brokers.len()];
+        return Kind::UnfenceBroker(UnfenceBroker { broker_id: broker.id, broker_epoch: broker.epoch });
+    };
     let name = format!("undone-{}", step / 5);
     let topic = NewTopic { name: name.clone(), partitions: 2, replication_factor: 1, ..NewTopic::default() };
     let creation = Kind::CreateTopics(CreateTopics { topics: vec![topic], partitions_max: 2 });
@@ -57,7 +63,8 @@ fn change(kind: restorable_change::Kind) -> Kind {
     Kind::ChangeRestorable(RestorableChange { kind: Some(kind) })
 }
 
-pub(super) const STEP_COUNT: u64 = 15;
+const UNFENCING_COUNT: u64 = 5;
+pub(super) const STEP_COUNT: u64 = UNFENCING_COUNT + 15;
 
 #[test]
 fn the_level_17_recording_restores_topics() {
@@ -65,5 +72,6 @@ fn the_level_17_recording_restores_topics() {
     for (index, batch) in (1..).zip(entries(include_bytes!("../../golden/level-17.bin"))) {
         text += &apply(&mut machine, index, &batch).1;
     }
-    assert_eq!(text.matches("Undeleted {").count(), 2);
+    let last = Vec::from_iter(text.lines().rev().take(STEP_COUNT as usize));
+    assert_eq!(text.matches("Undeleted {").count(), 2, "{last:#?}");
 }
