@@ -36,6 +36,7 @@ fn readers_without_a_group_workers_and_writers_are_listed_and_named_before_a_los
         assert!(row["user"] == "ANONYMOUS" && row["address"].as_str().unwrap().starts_with("127."), "{row}");
         assert!(row["library"].as_str().unwrap().starts_with("some-library "), "{row}");
     }
+    assert!(listed[0]["bytes"].as_u64() > Some(60) && listed[2]["bytes"] == 0, "{listed}");
     let all = roles(&cli.json("client list --user User:ANONYMOUS"));
     assert!(["watcher null", "thalweg-follower writer"].iter().all(|row| all.contains(&(*row).to_owned())), "{all:?}");
     assert_eq!(cli.run("client list --topic mistyped").code, 3);
@@ -87,7 +88,7 @@ fn a_restart_keeps_the_clients_and_whatever_may_hide_one_is_named() {
     cluster.stop(1);
     let ran = cli.run_until("client list", |ran| ran.err.contains("broker 2 is down"));
     assert!(ran.code == 1 && !ran.out.contains("rare"), "{ran:?}");
-    assert!(cli.ok("topic delete t --dry-run").err.contains("Not every broker has reported"));
+    assert!(cli.ok("topic delete t --dry-run").err.contains("are not fully known"));
 
     cluster.restart(1);
     assert!(cli.run_until("client list", |ran| ran.code == 0).out.contains("rare"));
@@ -105,4 +106,15 @@ fn a_restart_keeps_the_clients_and_whatever_may_hide_one_is_named() {
     cluster.restart(1);
     assert!(cli.run_until("client list", |ran| ran.code == 0).out.contains("rare"));
     assert!(complete_ms(&cluster) <= began.elapsed().as_millis(), "a crash may have lost clients");
+}
+
+#[test]
+fn the_clients_outlast_the_first_log_directory() {
+    let mut cluster = Cluster::start(1, &[]);
+    let (cli, first, second) = (cluster.cli(), cluster.log_dir(0), tempfile::tempdir().unwrap());
+    cluster.restart_with_log_dirs(0, &[&first, second.path()]);
+    calls::metadata(&mut named(cluster.addr(0), "rare"), 12, Some(&[]), false);
+    cli.ok(&format!("broker drain 1 --log-dir {}", first.display()));
+    cluster.restart_with_log_dirs(0, &[second.path()]);
+    assert!(cli.ok_when_answered("client list").out.contains("rare"));
 }

@@ -22,7 +22,7 @@ use thalweg_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use super::request::RequestContext;
 use super::services::Services;
-use super::state::activity::Tally;
+use super::tally::Tally;
 use crate::machine::image::VERSION_FEATURE;
 use crate::machine::network::libraries::Library;
 

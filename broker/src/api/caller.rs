@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use thalweg_model::NodeId;
 
 use super::request::RequestContext;
-use super::state::activity::Tally;
+use super::tally::Tally;
 use crate::machine::api::authorizer::Groups;
 use crate::machine::network::heartbeats::Heartbeats;
 use crate::machine::network::libraries::Library;

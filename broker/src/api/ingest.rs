@@ -11,7 +11,7 @@ use thalweg_model::{TopicName, TopicPartition};
 
 use super::caller::Caller;
 use super::services::Services;
-use super::state::activity::identity;
+use super::tally::identity;
 use crate::config::keys;
 use crate::machine::api::quota::QuotaTable;
 

@@ -33,6 +33,7 @@ pub(crate) mod services;
 pub(crate) mod shares;
 pub(crate) mod state;
 pub(crate) mod switched_off;
+pub(crate) mod tally;
 #[cfg(test)]
 pub(crate) mod testing;
 mod topic_ids;

@@ -17,7 +17,7 @@ use thalweg_wire::message_set::Format;
 use thalweg_world::Clock;
 
 use super::request::RequestContext;
-use super::state::activity::{Activity, identity};
+use super::state::activity::Activity;
 use super::state::codec_pool::CodecPool;
 use super::state::connection_registry::ConnectionRegistry;
 use super::state::denial_limit::DenialLimit;
@@ -33,6 +33,7 @@ use super::state::refusals::SharedRefusals;
 use super::state::registered_ids::RegisteredIds;
 use super::state::staleness::SharedFeedLag;
 use super::state::starts::Starts;
+use super::tally::identity;
 use crate::cluster::consumer_client::ConsumerCalls;
 use crate::cluster::context::ClusterContext;
 use crate::cluster::group_client::GroupCalls;

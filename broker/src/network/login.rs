@@ -28,7 +28,7 @@ use super::client_certificate;
 use crate::api::caller::Caller;
 use crate::api::request::{CloseReason, ConnectionInfo, Reply, RequestContext};
 use crate::api::services::Services;
-use crate::api::state::activity::Tally;
+use crate::api::tally::Tally;
 use crate::api::{self, dispatch};
 use crate::machine::api::authorizer::Groups;
 use crate::machine::network::libraries::Library;

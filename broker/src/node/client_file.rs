@@ -1,6 +1,6 @@
-//! Keeps the record of clients current, and carries it over a restart in the file `thalweg.clients` of one log directory.
+//! Keeps the record of clients current, and carries it over a restart in the file `thalweg.clients` of its log directories.
 //!
-//! The file is a JSON array: the incarnation of the run that wrote it, whether that run had stopped serving, and a
+//! The file is a JSON array: the broker's incarnation, whether it had stopped serving, and a
 //! [`ClientsReport`]. After a crash, or a run that wrote no file, the record keeps its entries but says that it is incomplete.
 
 use std::collections::BTreeSet;
@@ -25,12 +25,13 @@ pub(super) async fn restore(services: &Services, dirs: &Arc<LogDirs>) {
     let newest = tokio::task::spawn_blocking(move || {
         let files = known.all().iter().filter(|dir| !dir.is_offline()).filter_map(|dir| {
             let bytes = checkpoint::read_small(known.disk(), &dir.path().join(FILE)).ok()??;
-            serde_json::from_slice::<Stored>(&bytes).ok()
+            let (incarnation, is_final, report) = serde_json::from_slice::<Stored>(&bytes).ok()?;
+            Some((is_final && incarnation.checked_add(1) == Some(dir.incarnation()), report))
         });
-        files.max_by_key(|(incarnation, is_final, report)| (*incarnation, *is_final, report.now_ms))
+        let (finals, reports): (Vec<bool>, Vec<_>) = files.unzip();
+        Some((!finals.contains(&false), reports.into_iter().max_by_key(|report| report.now_ms)?))
     });
-    if let Ok(Some((incarnation, is_final, report))) = newest.await {
-        let is_final = is_final && incarnation.checked_add(1) == Some(dirs.incarnation());
+    if let Ok(Some((is_final, report))) = newest.await {
         services.activity.collect(|record, _| record.restore(report, is_final));
     }
 }
@@ -38,7 +39,7 @@ pub(super) async fn restore(services: &Services, dirs: &Arc<LogDirs>) {
 /// Runs until it is dropped.
 pub(super) async fn collect(services: Arc<Services>) {
     let mut brokers = BTreeSet::new();
-    for turn in 1_u64.. {
+    for turn in 1..u64::MAX {
         let earlier = replace(&mut brokers, services.next_image().brokers.keys().copied().collect());
         let is_window_over = turn.is_multiple_of(COLLECTIONS_IN_WINDOW);
         services.activity.collect(|record, now| {
@@ -68,7 +69,7 @@ pub(super) async fn keep(services: Arc<Services>, dirs: Arc<LogDirs>, stop: Canc
     }
 }
 
-/// Call it when no client is served any more.
+/// Call it after the logs are closed, which matter more if time or space runs out.
 pub(super) async fn store_final(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
     store(services, dirs, true, &Lasting::new()).await;
 }
@@ -76,10 +77,14 @@ pub(super) async fn store_final(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
 async fn store(services: &Arc<Services>, dirs: &Arc<LogDirs>, is_final: bool, failures: &Lasting) {
     let (services, dirs) = (Arc::clone(services), Arc::clone(dirs));
     let stored = tokio::task::spawn_blocking(move || {
-        let Some(dir) = dirs.all().iter().find(|dir| !dir.is_offline()) else { return Ok(()) };
         let report = services.activity.collect(|record, now| record.report(now, &ClientQuery::default(), None));
-        let bytes = serde_json::to_vec::<Stored>(&(dirs.incarnation(), is_final, report))?;
-        checkpoint::replace(dirs.disk(), &dir.path().join(FILE), &bytes)
+        // Any directory may be gone at the next start, so each gets the final record.
+        let usable = dirs.all().iter().filter(|dir| !dir.is_offline() && !services.resources.lacks_space(dir.path()));
+        let written = usable.take(if is_final { usize::MAX } else { 1 }).map(|dir| {
+            let bytes = serde_json::to_vec(&(dirs.incarnation(), is_final, &report))?;
+            checkpoint::replace(dirs.disk(), &dir.path().join(FILE), &bytes)
+        });
+        Vec::from_iter(written).into_iter().collect::<std::io::Result<()>>()
     });
     match stored.await {
         Ok(Err(error)) if failures.failed().is_some() => warn!(%error, "the record of clients cannot be written"),

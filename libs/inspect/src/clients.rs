@@ -1,16 +1,23 @@
 //! The clients that a broker has seen. Brokers also store this report, so fields are only ever added, and each has a default.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 /// Which clients to report. The default selects all.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(default)]
 pub struct ClientQuery {
+    /// The request is denied unless the caller may see its clients.
     pub topic: Option<String>,
+    /// Unless it is empty, only these topics, as far as the caller may see their clients.
+    pub among: BTreeSet<String>,
     /// Without `User:`, and cut to [`USER_BYTES_MAX`].
     pub user: Option<String>,
     /// Leaves out what was last seen longer ago.
     pub age_ms_max: Option<i64>,
+    /// Only this many entries, those with the highest rates.
+    pub entry_count_max: Option<usize>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
@@ -20,6 +27,8 @@ pub struct ClientsReport {
     pub now_ms: i64,
     /// No client of this last span of the broker's running time is missing. At most [`REMEMBERED_MS`].
     pub complete_ms: i64,
+    /// That span begins with a loss of entries, and not with the record itself.
+    pub has_lost: bool,
     /// All registered brokers, including those that are down. Each has clients that no other knows.
     pub broker_ids: Vec<i32>,
     /// The caller may see only the clients of some topics.
@@ -54,6 +63,8 @@ pub struct TopicUse {
     pub topic: String,
     pub role: Role,
     pub bytes_per_second: u64,
+    /// The periods of the last day, oldest first: how many milliseconds ago each began, and its bytes.
+    pub periods: Vec<(i64, u64)>,
     pub seen: LastSeen,
 }
 

@@ -146,7 +146,7 @@ const LAYERS: &[(&str, &str, &[&str])] = &[
             "services",
             "state DenialLimit",
             "caller re2",
-            "request ConnectionInfo",
+            "request tally ConnectionInfo",
         ],
     ),
     (

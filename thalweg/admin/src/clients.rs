@@ -15,7 +15,7 @@ use thalweg_model::{NodeId, TopicName};
 
 use crate::Notes;
 use crate::failure::Failure;
-use crate::figures::from_each;
+use crate::figures::{BROKER_TIMEOUT, from_each_within};
 use crate::topic::losses::some_of;
 
 pub struct Clients {
@@ -63,11 +63,10 @@ impl Clients {
     /// Also for a topic without clients that does not exist, so that a mistyped name does not look unused.
     pub async fn list(client: &Client, query: &ClientQuery) -> Result<Clients, Failure> {
         let found = Clients::fetch(client, query).await?;
-        if let Some(topic) = query.topic.as_deref().filter(|_| found.views.is_empty()) {
-            match client.admin().topic(topic).await {
-                Err(error @ ClientError::UnknownTopic { .. }) => return Err(error.into()),
-                Ok(_) | Err(_) => {}
-            }
+        if let Some(topic) = query.topic.as_deref().filter(|_| found.views.is_empty())
+            && let Err(error @ ClientError::UnknownTopic { .. }) = client.admin().topic(topic).await
+        {
+            return Err(error.into());
         }
         Ok(found)
     }
@@ -76,7 +75,11 @@ impl Clients {
     /// No broker responds, or the user may not see the clients of the topic.
     pub async fn fetch(client: &Client, query: &ClientQuery) -> Result<Clients, ClientError> {
         let (admin, cluster, mut gaps) = (client.admin(), client.fetch_brokers().await?, Notes::new());
-        let answers = from_each(&cluster, &mut gaps, |node| thalweg_calls::seen_clients(&admin, node, query)).await?;
+        // A whole day of all topics can be large. Previews and `top` ask for less, and must not wait for a hung broker.
+        let is_whole = query.topic.is_none() && query.age_ms_max != Some(LIVE_MS);
+        let wait = if is_whole { client.config().request_timeout } else { BROKER_TIMEOUT };
+        let ask = |node| thalweg_calls::seen_clients(&admin, node, query);
+        let answers = from_each_within(wait, &cluster, &mut gaps, ask).await?;
         let has_unanswered = !gaps.is_empty();
         let older = answers.iter().filter(|(_, report)| report.is_none());
         gaps.extend(older.map(|(id, _)| format!("broker {id} does not record its clients")));

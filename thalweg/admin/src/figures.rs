@@ -167,7 +167,17 @@ pub async fn from_each<T, F: Future<Output = Result<T>>>(
     notes: &mut Notes,
     request: impl Fn(NodeId) -> F,
 ) -> Result<BTreeMap<NodeId, T>> {
-    let requests = cluster.brokers.keys().map(|node| tokio::time::timeout(BROKER_TIMEOUT, request(*node)));
+    from_each_within(BROKER_TIMEOUT, cluster, notes, request).await
+}
+
+/// As [`from_each`], for answers that may take long.
+pub(crate) async fn from_each_within<T, F: Future<Output = Result<T>>>(
+    wait: Duration,
+    cluster: &Metadata,
+    notes: &mut Notes,
+    request: impl Fn(NodeId) -> F,
+) -> Result<BTreeMap<NodeId, T>> {
+    let requests = cluster.brokers.keys().map(|node| tokio::time::timeout(wait, request(*node)));
     let mut reports = BTreeMap::new();
     for (node, response) in cluster.brokers.keys().zip(join_all(requests).await) {
         let cause = match response {
@@ -185,4 +195,4 @@ pub async fn from_each<T, F: Future<Output = Result<T>>>(
     Ok(reports)
 }
 
-const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const BROKER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -47,7 +47,7 @@ use crate::api::access::Access;
 use crate::api::groups::readers;
 use crate::api::request::{CloseReason, Reply, RequestContext};
 use crate::api::services::Services;
-use crate::api::state::activity::Tally;
+use crate::api::tally::Tally;
 use crate::api::{offsets_topic, quotas};
 use crate::config::keys;
 use crate::machine::api::delayed_fetch::Delayed;

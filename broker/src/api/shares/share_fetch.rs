@@ -16,7 +16,7 @@ use super::acknowledgements::{Exchange, SESSION_PARTITIONS_MAX, WRITE_TIMEOUT, c
 use super::acquisition::{self, Budget, Delivery};
 use crate::api::request::RequestContext;
 use crate::api::services::Services;
-use crate::api::state::activity::Tally;
+use crate::api::tally::Tally;
 use crate::api::{offsets_topic, quotas};
 use crate::config::keys;
 use crate::machine::share::partition::{Demand, SharePartition};

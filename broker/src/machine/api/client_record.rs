@@ -18,6 +18,7 @@ pub(crate) struct ClientRecord {
     /// Each client has an entry without a topic, followed by one for each topic and role.
     entries: BTreeMap<Key, Entry>,
     complete_since_ms: i64,
+    has_lost: bool,
     /// Of the previous and the current window, which together give the rates.
     window_starts_ms: [i64; 2],
 }
@@ -29,6 +30,8 @@ struct Entry {
     added_ms: i64,
     seen: Now,
     window_bytes: [u64; 2],
+    /// When each period began, and its bytes. Oldest first.
+    periods: Vec<(i64, u64)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -48,22 +51,26 @@ impl ClientRecord {
     ) {
         let uses = uses.into_iter().map(|(topic, role, bytes)| (Some((topic, role)), bytes));
         for (used, bytes) in uses.chain([(None, 0)]) {
-            let new = Entry { added_ms: since_ms, seen: now, window_bytes: [0; 2] };
+            let new = Entry { added_ms: since_ms, seen: now, window_bytes: [0; 2], periods: Vec::new() };
             let entry = self.entries.entry((Arc::clone(client), used)).or_insert(new);
             entry.seen = now;
             entry.window_bytes[1] += bytes;
+            match entry.periods.last_mut() {
+                Some((begun_ms, sum)) if now.running_ms - *begun_ms < PERIOD_MS => *sum = sum.saturating_add(bytes),
+                Some(_) | None => entry.periods.extend((bytes > 0).then_some((now.running_ms, bytes))),
+            }
         }
         if self.entries.len() > ENTRIES_MAX {
             self.evict();
         }
     }
 
-    /// Drops a tenth of the entries: the oldest of the users that have most. So one user's many client ids hide no other user.
+    /// Drops a tenth of the entries: the oldest, wherever one user has most for one topic. So many clients hide no other user or topic.
     fn evict(&mut self) {
         let mut all = Vec::from_iter(self.entries.iter().map(|(key, entry)| (key, entry.seen.running_ms, 0)));
-        for of_user in all.chunk_by_mut(|a, b| a.0.0.user == b.0.0.user) {
-            of_user.sort_by_key(|(_, seen_ms, _)| Reverse(*seen_ms));
-            of_user.iter_mut().zip(0..).for_each(|((.., rank), newer_count)| *rank = newer_count);
+        all.sort_by_key(|&((client, used), seen_ms, _)| (&client.user, used, Reverse(seen_ms)));
+        for rivals in all.chunk_by_mut(|(a, ..), (b, ..)| a.0.user == b.0.user && a.1 == b.1) {
+            rivals.iter_mut().zip(0..).for_each(|((.., rank), newer_count)| *rank = newer_count);
         }
         all.sort_by_key(|(_, seen_ms, rank)| (*rank, Reverse(*seen_ms)));
 
@@ -77,6 +84,7 @@ impl ClientRecord {
     /// Clients that were last seen up to then may be missing.
     pub(crate) fn lose(&mut self, until_ms: i64) {
         self.complete_since_ms = self.complete_since_ms.max(until_ms);
+        self.has_lost = true;
     }
 
     pub(crate) fn has_seen_since(&self, time_ms: i64) -> bool {
@@ -88,62 +96,77 @@ impl ClientRecord {
         self.window_starts_ms = [self.window_starts_ms[1], now.running_ms];
         self.entries.retain(|_, entry| {
             entry.window_bytes = [entry.window_bytes[1], 0];
+            entry.periods.retain(|(begun_ms, _)| now.running_ms - begun_ms <= REMEMBERED_MS);
             now.running_ms - entry.seen.running_ms <= REMEMBERED_MS
         });
     }
 
     /// With `shows`, the report says only what clients did with the topics that it accepts.
     pub(crate) fn report(&self, now: Now, query: &ClientQuery, shows: Option<&dyn Fn(&str) -> bool>) -> ClientsReport {
-        let mut clients: Vec<SeenClient> = Vec::new();
-        for ((client, used), entry) in &self.entries {
-            let seen = LastSeen { time_ms: entry.seen.wall_ms, age_ms: now.running_ms - entry.seen.running_ms };
-            let is_shown = |topic: &str| {
-                query.topic.as_ref().is_none_or(|only| only == topic) && shows.is_none_or(|shows| shows(topic))
-            };
-            let is_selected = query.user.as_ref().is_none_or(|user| *user == client.user)
-                && query.age_ms_max.is_none_or(|max| seen.age_ms <= max)
-                && match used {
-                    Some((topic, _)) => is_shown(topic.as_str()),
-                    None => query.topic.is_none() && shows.is_none(),
-                };
-            if !is_selected {
-                continue;
-            }
+        let is_shown = |topic: &str| {
+            query.topic.as_ref().is_none_or(|only| only == topic)
+                && (query.among.is_empty() || query.among.contains(topic))
+                && shows.is_none_or(|shows| shows(topic))
+        };
+        let has_all_topics = query.topic.is_none() && query.among.is_empty() && shows.is_none();
+        let mut selected = Vec::from_iter(self.entries.iter().filter(|((client, used), entry)| {
+            query.user.as_ref().is_none_or(|user| *user == client.user)
+                && query.age_ms_max.is_none_or(|max| now.running_ms - entry.seen.running_ms <= max)
+                && used.as_ref().map_or(has_all_topics, |(topic, _)| is_shown(topic.as_str()))
+        }));
+        if let Some(max) = query.entry_count_max.filter(|max| *max < selected.len()) {
+            selected.select_nth_unstable_by_key(max, |(_, entry)| Reverse(self.rate(now, entry)));
+            selected.truncate(max);
+            selected.sort_by_key(|(key, _)| *key);
+        }
 
+        let mut clients: Vec<SeenClient> = Vec::new();
+        for ((client, used), entry) in selected {
+            let seen = LastSeen { time_ms: entry.seen.wall_ms, age_ms: now.running_ms - entry.seen.running_ms };
             if clients.last().is_none_or(|last| last.identity != **client) {
                 clients.push(SeenClient { identity: (**client).clone(), seen, topics: Vec::new() });
             }
             if let (Some(last), Some((topic, role))) = (clients.last_mut(), used) {
-                let span_ms = (now.running_ms - self.window_starts_ms[0].max(entry.added_ms)).max(RATE_SPAN_MS_MIN);
-                let bytes_per_second = entry.window_bytes.iter().sum::<u64>() * 1_000 / span_ms.unsigned_abs();
-                last.topics.push(TopicUse { topic: topic.to_string(), role: *role, bytes_per_second, seen });
+                let periods =
+                    entry.periods.iter().map(|(begun_ms, bytes)| (now.running_ms - begun_ms, *bytes)).collect();
+                let bytes_per_second = self.rate(now, entry);
+                last.topics.push(TopicUse { topic: topic.to_string(), role: *role, bytes_per_second, periods, seen });
                 last.seen = std::cmp::min_by_key(last.seen, seen, |one| one.age_ms);
             }
         }
         let complete_ms = (now.running_ms - self.complete_since_ms).min(REMEMBERED_MS);
-        ClientsReport { now_ms: now.wall_ms, complete_ms, clients, ..ClientsReport::default() }
+        ClientsReport { now_ms: now.wall_ms, complete_ms, has_lost: self.has_lost, clients, ..ClientsReport::default() }
+    }
+
+    fn rate(&self, now: Now, entry: &Entry) -> u64 {
+        let span_ms = (now.running_ms - self.window_starts_ms[0].max(entry.added_ms)).max(RATE_SPAN_MS_MIN);
+        entry.window_bytes.iter().sum::<u64>() * 1_000 / span_ms.unsigned_abs()
     }
 
     /// Takes up the report of an earlier run. `is_final`: no client was served between that report and this run.
     pub(crate) fn restore(&mut self, stored: ClientsReport, is_final: bool) {
         let before_start = |age_ms: i64| -age_ms.clamp(0, REMEMBERED_MS);
-        if is_final && self.complete_since_ms == 0 {
+        if is_final && !self.has_lost {
             self.complete_since_ms = before_start(stored.complete_ms);
         }
+        self.has_lost |= stored.has_lost || !is_final;
         for SeenClient { identity, seen, topics } in stored.clients {
             let client = Arc::new(identity);
-            let uses = topics
-                .into_iter()
-                .filter_map(|one| Some((Some((TopicName::new(&one.topic).ok()?, one.role)), one.seen)));
-            for (used, seen) in uses.chain([(None, seen)]) {
+            let uses = topics.into_iter().filter_map(|TopicUse { topic, role, seen, periods, .. }| {
+                Some((Some((TopicName::new(&topic).ok()?, role)), seen, periods))
+            });
+            for (used, seen, periods) in uses.chain([(None, seen, Vec::new())]) {
                 let seen = Now { running_ms: before_start(seen.age_ms), wall_ms: seen.time_ms };
-                let entry = Entry { added_ms: 0, seen, window_bytes: [0; 2] };
+                let periods = periods.into_iter().map(|(age_ms, bytes)| (before_start(age_ms), bytes)).collect();
+                let entry = Entry { added_ms: 0, seen, window_bytes: [0; 2], periods };
                 self.entries.entry((Arc::clone(&client), used)).or_insert(entry);
             }
         }
     }
 }
 
+/// Bytes expire by the period, so a total covers 21 to 24 hours.
+const PERIOD_MS: i64 = REMEMBERED_MS / 8;
 const ENTRIES_MAX: usize = 50_000;
 const RATE_SPAN_MS_MIN: i64 = 1_000;
 
@@ -189,7 +212,8 @@ mod tests {
             second.restore(all(&first, 3_000), is_final);
             second.begin_window(Now { running_ms: 500, wall_ms: 31 * REMEMBERED_MS });
             let report = all(&second, 500);
-            assert_eq!(report.complete_ms, complete_ms);
+            assert_eq!((report.complete_ms, report.has_lost), (complete_ms, !is_final));
+            assert_eq!(report.clients[0].topics[0].periods, [(2_500, 1)]);
             assert_eq!(report.clients[0].topics[0].seen, LastSeen { time_ms: 1_001_000, age_ms: 2_500 });
 
             second.begin_window(at(REMEMBERED_MS - 2_000));
@@ -211,6 +235,33 @@ mod tests {
         assert_eq!((quiet.identity.user.as_str(), quiet.topics.len()), ("quiet", 1));
         assert_eq!(report.complete_ms, busy.len() as i64, "one client for each millisecond");
         assert!(busy.iter().all(|one| one.seen.age_ms < report.complete_ms));
+    }
+
+    #[test]
+    fn clients_of_many_topics_do_not_displace_the_only_client_of_another() {
+        let mut record = ClientRecord::default();
+        record.add(at(0), 0, &client("a", "only"), wrote("rare", 1));
+        for pod in 1..=100 {
+            let uses = (0..600).flat_map(|topic| wrote(&format!("t{topic}"), 0));
+            record.add(at(pod), 0, &client("a", &pod.to_string()), uses);
+        }
+        let busiest = ClientQuery { entry_count_max: Some(1), ..ClientQuery::default() };
+        record.add(at(100), 0, &client("a", "busy"), wrote("t1", 1_000));
+        assert_eq!(record.report(at(100), &busiest, None).clients[0].identity.client_id, "busy");
+        let rare = ClientQuery { among: ["rare".to_owned()].into(), ..ClientQuery::default() };
+        let report = record.report(at(100), &rare, None);
+        assert_eq!((report.clients.len(), report.has_lost), (1, true));
+    }
+
+    #[test]
+    fn the_bytes_of_a_steady_writer_are_those_of_the_last_day() {
+        let mut record = ClientRecord::default();
+        for hour in 0..=72 {
+            record.add(at(hour * 3_600_000), 0, &client("a", "x"), wrote("t", 1));
+            record.begin_window(at(hour * 3_600_000 + 1));
+        }
+        let periods = &all(&record, 72 * 3_600_000 + 1).clients[0].topics[0].periods;
+        assert_eq!(periods.iter().map(|(_, bytes)| bytes).sum::<u64>(), 22);
     }
 
     #[test]

@@ -51,7 +51,8 @@ impl Gatherer {
         let topics = self.topics(&cluster, &mut counts, &mut missing).await?;
         let groups = self.groups(&mut counts).await?;
         missing.extend(self.gaps.undated_note());
-        let live = ClientQuery { age_ms_max: Some(LIVE_MS), ..ClientQuery::default() };
+        let live =
+            ClientQuery { age_ms_max: Some(LIVE_MS), entry_count_max: Some(CLIENT_ROWS_MAX), ..ClientQuery::default() };
         let Clients { views: mut clients, gaps, .. } = Clients::fetch(&self.client, &live).await?;
         clients.retain(|view| view.topic.is_some());
         missing.extend(gaps);
@@ -164,3 +165,6 @@ impl Gatherer {
         Ok(rows)
     }
 }
+
+/// From each broker, the busiest.
+const CLIENT_ROWS_MAX: usize = 1_000;

@@ -130,12 +130,13 @@ fn draw_groups(frame: &mut Frame, view: &View, area: Rect) {
 
 fn draw_clients(frame: &mut Frame, view: &View, area: Rect) {
     let row = |client: &ClientView| {
-        let [texts @ .., rate, seen] = client.cells().map(|text| printable(&text));
-        Row::new(texts.map(Cell::from).into_iter().chain([right(rate), right(seen)]))
+        let [texts @ .., rate, total, seen] = client.cells().map(|text| printable(&text));
+        Row::new(texts.map(Cell::from).into_iter().chain([right(rate), right(total), right(seen)]))
     };
     let rows = view.picture.clients.iter().skip(view.offsets[2]).map(row);
     let [user, id, library, topic] = [2, 3, 3, 3].map(Constraint::Fill);
-    let widths = [user, id, Constraint::Length(15), library, topic, Constraint::Length(6), N, Constraint::Length(14)];
+    let [address, role, total, seen] = [15, 6, 9, 14].map(Constraint::Length);
+    let widths = [user, id, address, library, topic, role, N, total, seen];
     let title = title("clients", view.picture.clients.len(), view.offsets[2], area);
     frame.render_widget(table(rows, &widths, &ClientView::HEADINGS, title, view.pane == Pane::Clients), area);
 }

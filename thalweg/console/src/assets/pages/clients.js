@@ -1,7 +1,7 @@
 // The readers and writers of one topic.
 
 import { empty } from "../dom.js";
-import { NONE, rate, sentence, span } from "../format.js";
+import { NONE, bytes, rate, sentence, span } from "../format.js";
 import { Feed, panel } from "../panel.js";
 import { Table, figure, text } from "../table.js";
 
@@ -16,7 +16,8 @@ export function clients(topic) {
       text("Library", (row) => row.library || NONE),
       text("Role", (row) => sentence(row.role ?? NONE)),
       figure("Rate", (row) => row.bytes_per_second, rate),
-      figure("Last seen", (row) => row.idle_ms, (ms) => (ms < 1_000 ? "Now" : `${span(ms)} ago`)),
+      figure("In the last day", (row) => row.bytes, bytes),
+      figure("Last seen", (row) => row.idle_ms, (ms) => (Number(ms) < 1_000 ? "Now" : `${span(ms)} ago`)),
     ]),
   );
 }
