@@ -62,8 +62,10 @@ class Login(unittest.TestCase):
         self.assertEqual(list(node.api("topic/usage", headers=alice)["data"]), ["public"])
         self.assertEqual(node.api("group/lags", headers=alice)["data"]["readers"]["records"], 1)
         reads = "cluster/health cluster/brokers cluster/coordinators cluster/throughput rebalance/plan user/list acl/list"
-        for route in [*reads.split(), "group/lag-history?group=other", "quota/list", "quota/throttled", "limit/list", "cluster/config/list", "group/list?topic=secret", "topic/why-kept?topic=secret"]:
+        for route in [*reads.split(), "group/lag-history?group=other", "cluster/config/list", "group/list?topic=secret", "topic/why-kept?topic=secret"]:
             self.assertEqual(node.status(route, headers=alice), 403, route)
+        for route in ["quota/list", "quota/throttled", "limit/list"]:
+            self.assertIn("only what applies to you", node.api(route, headers=alice)["notes"][0], route)
         for route, body in {
             "topic/consume": {"topic": "secret"},
             "topic/produce": {"topic": "public", "value": "x"},
@@ -141,7 +143,7 @@ class Login(unittest.TestCase):
             page.open(self.node, *path.split("/"))
             page.see(text)
             self.assertNotIn("secret", page.text())
-        for path in ["topics/secret", "topics/public/configuration", "rebalance", "brokers/1", "quotas", "access"]:
+        for path in ["topics/secret", "topics/public/configuration", "rebalance", "brokers/1", "access"]:
             page.open(self.node, *path.split("/"))
             page.see("Access denied")
             page.check("denied-" + path.split("/")[-1])
