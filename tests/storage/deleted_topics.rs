@@ -191,6 +191,8 @@ fn the_printed_command_restores_the_right_one_of_several_topics() {
     cli.ok("topic delete t");
     let undo = delete("second");
     assert_eq!(cli.json("topic list --deleted").as_array().unwrap().len(), 3);
+    let preview = |grace: &str| cli.json(&format!("cluster config set delete.topic.grace.ms={grace} --dry-run"));
+    assert_eq!((&preview("0")[0]["topics"][0], preview("2d")), (&"t".into(), serde_json::json!([])));
     let ambiguous = cli.run("topic undelete t --yes");
     assert!(ambiguous.code == 2 && ambiguous.err.contains("2 deleted topics are named t"), "{ambiguous:?}");
 

@@ -1,6 +1,7 @@
 //! What a change of topics deletes or stops. Prompts, dry runs, plans and the console's dialogs all show these reports.
 
 mod deletion;
+mod grace;
 pub mod growth;
 mod retention;
 mod settings;

@@ -8,10 +8,11 @@ use thalweg_common::format::bytes;
 use thalweg_common::time;
 use thalweg_model::topic_config::protection::{POLICY, RETENTION_KEYS, applies, is_true, keeps_less};
 use thalweg_model::topic_config::{self, edited_list, retention_basis, retention_groups};
+use thalweg_proto::undeletion::GRACE_KEY;
 use thalweg_wire::messages::describe_configs::DescribeConfigsSynonym;
 
 use super::retention::{self, Age, Limits, Survey};
-use super::{LossView, some_of, writes};
+use super::{LossView, grace, some_of, writes};
 use crate::broker::config::described_broker;
 use crate::configs::key_and_value;
 use crate::failure::Failure;
@@ -36,7 +37,8 @@ pub async fn of_alterations(
 /// Whether [`of_defaults`] can find a loss. Switching the default of tiering off only pauses uploads.
 pub fn concerns_defaults(changes: &[ConfigChange]) -> bool {
     let is_changed = |property: &str| changes.iter().any(|change| key_and_value(change).0 == property);
-    RETENTION_KEYS.iter().chain(&writes::DEFAULTS).any(|(_, property)| property.is_some_and(is_changed))
+    is_changed(GRACE_KEY)
+        || RETENTION_KEYS.iter().chain(&writes::DEFAULTS).any(|(_, property)| property.is_some_and(is_changed))
 }
 
 /// For the properties of one broker, or of all. The caller has validated the changes.
@@ -73,7 +75,11 @@ pub async fn of_defaults(
             found.extend(setting.refusal(key, &heirs(&topics), &topics));
         }
     }
-    Ok(counted(client, vec![found]).await.remove(0))
+    let mut lost = counted(client, vec![found]).await.remove(0);
+    if let Some(setting) = settings.get(GRACE_KEY) {
+        lost.extend(grace::of_change(&admin, &setting.before, &setting.after).await?);
+    }
+    Ok(lost)
 }
 
 /// The topics on which the default of `key` has an effect, as far as the user may see their configuration.
