@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use thalweg_calls::link::fetch::LinkSource;
@@ -18,7 +18,13 @@ use tokio::sync::{Mutex, oneshot};
 pub(super) struct Fetches {
     brokers: LinkSource,
     waiting: Mutex<BTreeMap<Route, Vec<Waiting>>>,
-    connections: Mutex<BTreeMap<NodeId, Connection>>,
+    connections: Mutex<Connections>,
+}
+
+struct Connections {
+    by_broker: BTreeMap<NodeId, Connection>,
+    /// The most that the next response may have.
+    response_bytes: i32,
 }
 
 #[derive(Default)]
@@ -46,7 +52,8 @@ struct Waiting {
 impl Fetches {
     pub(super) fn new(client: &Client) -> Fetches {
         let brokers = LinkSource::new(client, client.metadata().cluster_id.as_deref().unwrap_or_default());
-        Fetches { brokers, waiting: Mutex::default(), connections: Mutex::default() }
+        let connections = Connections { by_broker: BTreeMap::new(), response_bytes: PARTITION_BYTES };
+        Fetches { brokers, waiting: Mutex::default(), connections: Mutex::new(connections) }
     }
 
     /// One attempt. The records begin with a whole batch, unless `offset` is not stable yet for a committed read.
@@ -73,7 +80,13 @@ impl Fetches {
         let all = std::mem::take(&mut *self.waiting.lock().await);
         for (route, mut left) in all {
             while !left.is_empty() {
-                match self.call(&mut connections, route.leader, &request(route, &left)).await {
+                let (asked, began) = (request(route, &left, connections.response_bytes), Instant::now());
+                let result = self.call(&mut connections.by_broker, route.leader, &asked).await;
+                let received =
+                    result.iter().flat_map(|response| &response.responses).flat_map(|topic| &topic.partitions);
+                let received_bytes = received.filter_map(|one| one.records.as_ref()).map(Bytes::len).sum();
+                connections.response_bytes = next_response_bytes(received_bytes, began.elapsed());
+                match result {
                     Ok(response) => left = deliver(route, left, &response),
                     Err(error) => {
                         // The leader may be a broker that was down before. If this fails, so does the next fetch.
@@ -127,8 +140,13 @@ impl Waiting {
     }
 }
 
-fn request(route: Route, waiting: &[Waiting]) -> FetchRequest {
-    let partition_max_bytes = (RESPONSE_BYTES / waiting.len() as i32).min(PARTITION_BYTES);
+/// What the network has shown that it carries in a second. A response that misses the request's timeout is lost whole.
+fn next_response_bytes(received_bytes: usize, took: Duration) -> i32 {
+    let each_second = received_bytes as f64 / took.as_secs_f64();
+    (each_second as i32).clamp(PARTITION_BYTES, RESPONSE_BYTES_MAX)
+}
+
+fn request(route: Route, waiting: &[Waiting], max_bytes: i32) -> FetchRequest {
     let mut topics = BTreeMap::new();
     for Waiting { topic, index, leader_epoch, offset, .. } in waiting {
         let new = || FetchTopic { topic: topic.name.clone(), topic_id: topic.id, partitions: Vec::new() };
@@ -136,22 +154,21 @@ fn request(route: Route, waiting: &[Waiting]) -> FetchRequest {
             partition: *index,
             current_leader_epoch: leader_epoch.0,
             fetch_offset: offset.0,
-            partition_max_bytes,
+            partition_max_bytes: PARTITION_BYTES,
             ..Default::default()
         });
     }
     FetchRequest {
         max_wait_ms: WAIT_MS.into(),
         min_bytes: 1,
-        max_bytes: RESPONSE_BYTES,
+        max_bytes,
         isolation_level: route.is_committed.into(),
         topics: topics.into_values().collect(),
         ..Default::default()
     }
 }
 
-/// Returns the fetches to repeat at once, which are fewer than before. Only the first partition of a response gets a batch that
-/// exceeds its share.
+/// Returns the fetches to repeat at once, which are fewer than before: those for which the response had no room.
 fn deliver(route: Route, waiting: Vec<Waiting>, response: &FetchResponse) -> Vec<Waiting> {
     let (count, mut left) = (waiting.len(), Vec::new());
     for one in waiting {
@@ -175,8 +192,19 @@ fn refused(code: ErrorCode) -> ClientError {
     ClientError::Broker { code, subject: "Fetch".to_owned(), detail: None }
 }
 
-const RESPONSE_BYTES: i32 = 16 << 20;
+const RESPONSE_BYTES_MAX: i32 = 16 << 20;
 const PARTITION_BYTES: i32 = 1 << 20;
 const WAIT_MS: u16 = 500;
 /// Later versions of Fetch name topics by id.
 const VERSION_WITH_NAMES: i16 = 12;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_grows_only_on_a_network_that_carried_the_last_one_quickly() {
+        let next = |(bytes, took_ms)| next_response_bytes(bytes, Duration::from_millis(took_ms)) >> 20;
+        assert_eq!([(1 << 20, 5), (1 << 20, 250), (16 << 20, 20_000), (0, 30_000), (0, 0)].map(next), [16, 4, 1, 1, 1]);
+    }
+}
