@@ -246,7 +246,7 @@ class Registering(unittest.TestCase):
         page.type(subject="counts-value", schema='"integer"')
         page.see("integer", within="dialog [role=alert]")
         page.type(schema='"int"')
-        page.see("valid and compatible")
+        page.see("Subject counts-value is new", "The schema is valid.")
         self.assertEqual(subjects(node), [])
         page.confirm("Register")
         page.press("New version")
