@@ -86,6 +86,8 @@ class Node(harness.Node):
         self.number, self.host, self.home = number, host, home
         self.kafka, self.raft, self.http = ports
         self.boot_id = None
+        # Empty: the one in its home.
+        self.log_dirs = []
         # The command that runs this node, if it is not the cluster's binary.
         self.program = None
 
@@ -143,6 +145,7 @@ data_dir = "{node.home}"
 [broker]
 id = {node.number}
 listen = ["{node.host}:{node.kafka}"]
+{f"log_dirs = {json.dumps([str(path) for path in node.log_dirs])}" if node.log_dirs else ""}
 [coordinator]
 id = {node.number}
 listen = "{node.host}:{node.raft}"
