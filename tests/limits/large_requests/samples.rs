@@ -237,6 +237,7 @@ fn questions(topic_id: &Value) -> Vec<Sample> {
             "usage" => (124, json!(""), 0),
             "quorum" => (30, json!(""), 0),
             "health" => (31, json!(""), 0),
+            "purge" => (81, json!({"step": "deleted_files", "topics": ["none"]}), 0),
             "delete-stray" => (32, json!("none"), 42),
             "diagnostics" => (34, json!(""), 0),
             "problems" | "extent" | "verify" => (40, replica, 0),

@@ -338,6 +338,7 @@ impl Probe<'_> {
             "first-records" => (78, r#"[["t",0,0]]"#),
             "quorum" => (30, ""),
             "health" => (31, ""),
+            "purge" => (81, r#"{"step":"deleted_files","topics":["t"]}"#),
             "delete-stray" => (32, "none"),
             "diagnostics" => (34, ""),
             "problems" | "extent" | "verify" | "elect" | "rebuild" => (40, document.as_str()),

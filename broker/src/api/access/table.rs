@@ -156,6 +156,7 @@ table! {
     Inspect("topic-link") => [(Topic, Describe)];
     Inspect("usage") => [(Topic, Describe)].or(Describe);
     Inspect("clients") => [(Topic, Alter)].or(Describe);
+    Inspect("purge") => [(Topic, Delete)].or(Delete);
     Inspect("first-records") => [(Topic, Read)];
     Inspect("verify") => [(Topic, Read), (Cluster, Describe)];
     Inspect("digest") => [(Topic, Read), (Cluster, Describe)];
