@@ -190,7 +190,7 @@ fn a_removed_broker_is_replaced_by_another() {
     let mut command = cluster.delete_t();
     command.brokers.truncate(2);
     cluster.fence(1);
-    let removal = cluster.apply(Kind::UnregisterBroker(UnregisterBroker { broker_id: 1, ..Default::default() }));
+    let removal = cluster.apply(Kind::UnregisterBroker(UnregisterBroker { broker_id: 1 }));
     assert_eq!(removal.0, Outcome::Done);
     cluster.undelete(&command).unwrap();
     let partition = cluster.partition("t", 0);

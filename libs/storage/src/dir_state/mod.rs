@@ -240,7 +240,13 @@ impl DirState {
     }
 
     /// Takes the offsets of a log that has just got this name. The next checkpoints store them.
-    pub(crate) fn take_over(&self, tp: &TopicPartition, recovery_point: Offset, log_start: Offset, high_watermark: Offset) {
+    pub(crate) fn take_over(
+        &self,
+        tp: &TopicPartition,
+        recovery_point: Offset,
+        log_start: Offset,
+        high_watermark: Offset,
+    ) {
         let mut checkpoints = self.checkpoints();
         checkpoints.recovery_points.insert(tp.clone(), recovery_point);
         checkpoints.log_starts.insert(tp.clone(), log_start);

@@ -4,8 +4,8 @@
 //! The journal has two files. While one takes frames, a checkpoint syncs the segments named in the other, which is then reused.
 //! The directory's tail buffer is open while the journal runs, and the journal's maintenance expires it.
 
-mod compression;
 mod clearing;
+mod compression;
 mod frame;
 pub(crate) mod marker;
 pub(crate) mod replay;

@@ -128,7 +128,7 @@ pub async fn ways_back(admin: &Admin, ids: &BTreeSet<String>) -> Notes {
     let own = Vec::from_iter(all.iter().filter(|topic| ids.contains(&topic.topic_id)));
     let undo = |topic: &&DeletedTopic| {
         let is_ambiguous = all.iter().any(|other| other.name == topic.name && other.topic_id != topic.topic_id);
-        let command = undelete_command(&topic.name, Some(topic.topic_id.as_str()).filter(|_| is_ambiguous));
+        let command = undelete_command(&topic.name, is_ambiguous.then_some(topic.topic_id.as_str()));
         let span = time::span(topic.expires_at_ms.saturating_sub(topic.deleted_at_ms));
         format!("to undo within {span}, unless a disk is low on space: {command}")
     };

@@ -9,8 +9,10 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, note, print_reports};
 
 #[derive(Debug, Args)]
-#[command(after_help = "The most bytes of the last day come first. The command lists what it finds, and then fails if\n\
-                        a broker's clients are missing.")]
+#[command(
+    after_help = "The most bytes of the last day come first. The command lists what it finds, and then fails if\n\
+                        a broker's clients are missing."
+)]
 pub(crate) struct List {
     /// Only the readers and writers of this topic
     #[arg(short, long)]

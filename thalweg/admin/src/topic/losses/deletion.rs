@@ -36,7 +36,8 @@ pub async fn of_deletions(
     targets.iter().for_each(|(group, topic)| queues.entry(topic).or_default().push(shell_word(group)));
 
     let losses = topics.iter().map(|topic| {
-        let (name, count, record_count) = (&topic.name, topic.partition_count(), counts.get(&topic.name).map(super::total));
+        let (name, count, record_count) =
+            (&topic.name, topic.partition_count(), counts.get(&topic.name).map(super::total));
         let mut description = format!(
             "This deletes topic {name}: {} in {count} partition(s), its settings, and all groups' offsets in it.",
             records(record_count)
