@@ -45,6 +45,8 @@ const PATHS: &[(&str, &str, Role)] = &[
     ("start", "token_file", Role::Input),
     ("dev", "bucket", Role::Directory),
     ("man", "directory", Role::Directory),
+    ("broker drain", "log_dir", Role::Directory),
+    ("broker undrain", "log_dir", Role::Directory),
     ("security issue", "out", Role::Directory),
     ("cluster backup", "file", Role::Output),
     ("cluster restore", "file", Role::Input),
