@@ -373,7 +373,7 @@ fn log_verify_accepts_the_epoch_files_that_a_crash_leaves() {
     let Some((mut node, cli)) = node_with(3) else { return };
     node.kill();
     node.restart();
-    cli.ok_with("topic produce t", b"later");
+    cli.ok_with("topic produce t -p 0", b"later");
     assert_eq!(node.stop(), Some(0));
     let folder = node.data_dir().join("logs/t-0");
     let verify = |text: &str| {

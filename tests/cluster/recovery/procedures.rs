@@ -59,7 +59,7 @@ const TESTED_ELSEWHERE: [&str; 2] = ["Lost node", "Groups and transactions"];
 
 /// The coordinator's tests compare the table of the first with the code, and tests/storage/tiering/partial_restores.rs covers the next
 /// two. `quorum_away`, the broker's `hanging_disk`, the unit tests of `thalweg_world::names` and `coordinator_liveness` cover the next
-/// six, and `late_mounts` the one after them. The rest introduce a page, or give the rules of a procedure above.
+/// five, and `late_mounts` the one after them. The rest introduce a page, or give the rules of a procedure above.
 const WITHOUT_COMMANDS: &[&str] = &[
     "What a recovery keeps",
     "Partition without any replica",
@@ -67,8 +67,7 @@ const WITHOUT_COMMANDS: &[&str] = &[
     "While the coordinators are away",
     "Stuck or slow disk",
     "Disk timing",
-    "Slow name servers",
-    "Silent peers",
+    "Slow or silent peers",
     "Blocked output",
     "Late or lost mount",
     "Backup and restore",

@@ -178,6 +178,7 @@ fn a_consumer_whose_object_is_deleted_during_a_pause_or_a_get_does_not_stall() {
     };
     assert_eq!(during_get(2, &|| drop(tiered.cli.ok("topic trim t --to 4"))), out_of_range);
     assert_eq!(read_values(&patient().one(&mut tiered.leader(), "t", 4).records.unwrap()), [value(4), value(5)]);
+    tiered.cli.ok("cluster config set delete.topic.grace.ms 0");
     let error_code = during_get(6, &|| assert_eq!(delete_topic(&mut tiered.leader(), "t"), 0));
     let is_gone = [ErrorCode::UnknownTopicOrPartition, ErrorCode::NotLeaderOrFollower].map(ErrorCode::code);
     assert!(is_gone.contains(&error_code), "{error_code}");

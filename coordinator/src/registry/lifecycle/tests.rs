@@ -26,12 +26,16 @@ fn every_kind_of_state_meets_every_event_as_its_row_says() {
     assert_eq!(Vec::from_iter(used), Registry::ALL);
 
     let standby = standby();
+    // Without a grace, the deletion and its end are one event.
+    let grace = Kind::Config(config(Resource::Broker, "", "delete.topic.grace.ms", "0"));
+    let without_grace = replayed(standby.all_records().filter_map(|record| record.kind).chain([grace]));
     let topics = vec![v1::TopicRef { name: "t".into(), ..Default::default() }];
     let topic_names = ["\"t\"".to_owned(), format!("{:?}", id_bytes(TOPIC))];
     let deletion = [Command::DeleteTopics(v1::DeleteTopics { topics, ..Default::default() })];
-    check_deletion(&standby, &deletion, &topic_names, |row| row.topic_deleted);
+    check_deletion(&standby, &deletion, &topic_names, Some(Registry::BucketTopics), |row| row.topic_deleted);
+    check_deletion(&without_grace, &deletion, &topic_names, Some(Registry::RestorableTopics), |row| row.topic_deleted);
     let deletions = ["g", "q"].map(|id| Command::DeleteGroup(v1::DeleteGroup { group_id: id.into() }));
-    check_deletion(&standby, &deletions, &["\"g\"".to_owned(), "\"q\"".to_owned()], |row| row.group_deleted);
+    check_deletion(&standby, &deletions, &["\"g\"".to_owned(), "\"q\"".to_owned()], None, |row| row.group_deleted);
     check_backup_and_restore();
 
     check_link(&standby);
@@ -62,8 +66,14 @@ fn standby() -> State {
     ]))
 }
 
-/// `names` are how the records show what is deleted.
-fn check_deletion<F>(state: &State, commands: &[Command], names: &[String], column: fn(Row) -> Deletion<F>) {
+/// `names` are how the records show what is deleted. `unchanged` takes no note under this state's grace.
+fn check_deletion<F>(
+    state: &State,
+    commands: &[Command],
+    names: &[String],
+    unchanged: Option<Registry>,
+    column: fn(Row) -> Deletion<F>,
+) {
     let before = unprevented(state, commands, |row| matches!(column(row), Deletion::Prevents));
     let after = run(&before, commands);
     for &registry in Registry::ALL {
@@ -73,7 +83,7 @@ fn check_deletion<F>(state: &State, commands: &[Command], names: &[String], colu
             Deletion::Unrelated => before == after && !names_it(&before),
             Deletion::Stays => before == after,
             Deletion::Included | Deletion::Removed(_) => names_it(&before) && !names_it(&after),
-            Deletion::Noted => before != after,
+            Deletion::Noted => (before == after) == (unchanged == Some(registry)),
             Deletion::Prevents => continue,
         };
         assert!(holds, "{registry:?} at the deletion of {}:\n{before}\n{after}", names[0]);

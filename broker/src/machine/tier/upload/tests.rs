@@ -178,6 +178,8 @@ fn a_purge_needs_a_replacement_that_began_after_it_and_then_a_sweep_without_dela
     assert_eq!(leader.next(1), Some(Step::Replace));
     leader.uploader.purge_wanted(2);
     leader.commit(Step::Replace);
+    leader.head().is_backup = true;
+    leader.grow(40, 0);
     leader.swept(1, (3, 0), Standing::Level);
     assert_eq!(leader.uploader.purged(), 0, "that sweep went by an older footer");
     assert_eq!(leader.sweep(1), Some(4));

@@ -186,7 +186,7 @@ fn a_group_whose_lag_only_grows_is_not_catching_up() {
             scene.work(1, 1, |scene, index| scene.offset(index) + if second == 0 { 1 } else { read_rate });
             assert!(second < 20 || scene.diagnose().condition != "catching_up", "{read_rate}/s, at {second} s");
         }
-        scene.assert_is(if read_rate == 0 { "not_committing" } else { "falling_behind" }, false);
+        scene.assert_is(if read_rate == 0 { "stuck" } else { "falling_behind" }, read_rate == 0);
     }
 }
 
