@@ -86,6 +86,7 @@ struct Window {
     /// The part of `journaled_bytes` that compression saved.
     saved_bytes: u64,
     direct_bytes: u64,
+    sync_count: usize,
     /// The flushes that have left the backlog.
     served_count: usize,
 }
@@ -223,6 +224,7 @@ impl<T: Pending> FlushRoute<T> {
     pub(crate) fn synced(&mut self, now: MonoTime, syncs: SegmentSyncs, written_bytes: u64) {
         if let Some(window) = &mut self.window {
             window.direct_bytes += syncs.bytes as u64;
+            window.sync_count += syncs.count;
         }
         if let Some(bytes) = syncs.backlog_bytes {
             self.sync_count -= syncs.count;
@@ -282,6 +284,7 @@ impl<T: Pending> FlushRoute<T> {
                 let found = Measurement {
                     split: self.split,
                     written_rate: written_bytes.saturating_sub(window.written_bytes) as f64 / seconds,
+                    sync_rate: window.sync_count as f64 / seconds,
                     direct_share: window.direct_bytes as f64
                         / (window.direct_bytes + window.journaled_bytes).max(1) as f64,
                     saved_share: (window.saved_bytes as f64 / window.journaled_bytes.max(1) as f64).min(1.0),

@@ -15,6 +15,8 @@ pub(super) struct Balance {
     bandwidth: Option<Bandwidth>,
     /// The last measurement, if it was too low.
     low_rate: Option<f64>,
+    /// The highest rate of syncs in the last seconds.
+    sync_rate_peak: f64,
 }
 
 /// The shares of segments and the journal.
@@ -31,6 +33,8 @@ pub(super) struct Measurement {
     pub split: Split,
     /// All bytes a second, including those of checkpoints.
     pub written_rate: f64,
+    /// Syncs of segments a second.
+    pub sync_rate: f64,
     /// The part of the flushed bytes that bypassed the journal, from 0 to 1.
     pub direct_share: f64,
     /// The part of the journal's bytes that compression saved, from 0 to 1.
@@ -52,7 +56,7 @@ struct Bandwidth {
 
 impl Balance {
     pub(super) fn new() -> Balance {
-        Balance { level: FIRST_LEVEL, bandwidth: None, low_rate: None }
+        Balance { level: FIRST_LEVEL, bandwidth: None, low_rate: None, sync_rate_peak: 0.0 }
     }
 
     /// The split while flushes queue.
@@ -98,6 +102,7 @@ impl Balance {
         let Some(known) = &mut self.bandwidth else { return };
         known.recent += (rate - known.recent) / 4.0;
         known.peak = known.peak.max(known.recent);
+        self.sync_rate_peak = found.sync_rate.max(self.sync_rate_peak * PEAK_DECAY);
         // Without compression, the segments save half of their share. A smaller loss than that leaves the rate above the journal's.
         let saving = found.direct_share * (1.0 - found.saved_share) / (2.0 - found.saved_share);
         if rate >= known.peak * (1.0 - LOSS_MAX.min(saving)) {
@@ -112,12 +117,18 @@ impl Balance {
             return;
         }
 
+        // The disk had operations to spare, so it was busy with writes that we do not count, such as the kernel's writeback of
+        // journaled bytes. More for the journal would cause more of those.
+        if found.sync_rate < self.sync_rate_peak / 2.0 {
+            return;
+        }
+
         let is_near = rate >= known.peak * NEAR_RATIO;
         // More for the journal brought no more bytes, so the peak included a burst.
         if is_near && self.low_rate.is_some_and(|before| rate < before * 1.05) {
             known.peak = known.peak.midpoint(rate);
         }
-        (self.level, self.low_rate) = ((self.level + if is_near { 3 } else { 6 }).min(LEVEL_MAX), Some(rate));
+        (self.level, self.low_rate) = ((self.level + if is_near { 2 } else { 4 }).min(LEVEL_MAX), Some(rate));
     }
 }
 
@@ -138,6 +149,8 @@ const LOSS_MAX: f64 = 0.12;
 const SHORT_BACKLOG_SECONDS: f64 = 0.1;
 const FULL_RATIO: f64 = 0.95;
 const NEAR_RATIO: f64 = 0.75;
+/// For each measurement. A disk that has lost its operations is noticed within seconds.
+const PEAK_DECAY: f64 = 0.95;
 /// In bytes a second: about what one thread compresses. A faster disk would wait for it.
 const COMPRESSION_RATE: f64 = 400e6;
 /// Volumes change their bandwidth, for example when a burst allowance ends.

@@ -462,3 +462,14 @@ fn the_split_follows_a_disk_that_loses_its_operations() {
     model.run(6.0, 250e6);
     assert!(model.run(5.0, 250e6) / 125e6 >= 0.9 * saturated(FEW_OPERATIONS, 1000, false).0);
 }
+
+#[test]
+fn a_pause_of_the_disk_does_not_move_flushes_to_the_journal() {
+    let mut model = Model::new(VOLUME, 1000, true);
+    model.run(6.0, 250e6);
+    let before = model.route.split;
+    model.disk = Disk { bytes_per_second: 20e6, ..VOLUME };
+    model.run(1.6, 250e6);
+    let after = model.route.split;
+    assert!(after.commit_bytes <= 4 * before.commit_bytes, "from {before:?} to {after:?}");
+}
