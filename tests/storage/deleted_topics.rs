@@ -238,16 +238,12 @@ fn a_deleted_topic_counts_as_free_and_goes_before_a_write_is_refused() {
     let Some(dir) = small_disk(208) else { return };
     let node = Node::try_start_in(&dir, &["log.dir.reserve.bytes=8388608"]).unwrap();
     let (cli, value) = (Cli::at(node.addr()), "x".repeat(512 << 10));
-    let unused_mebibytes = || {
-        let printed = Command::new("df").args(["-m", "--output=avail"]).arg(&dir).output().unwrap().stdout;
-        String::from_utf8(printed).unwrap().split_whitespace().last().unwrap().parse::<u64>().unwrap()
-    };
     let fill = |name: &str| {
         cli.ok(&format!("topic create {name} -p 1"));
         let mut conn = node.conn();
         for _ in 0..140 {
             // The broker gets the time to react, however slow the machine is.
-            until("room for a write", || unused_mebibytes() > 14);
+            until("room for a write", || unused_mebibytes(&dir) > 14);
             append(&mut conn, name, Batch::values(&[&value]).encode());
         }
     };
@@ -265,4 +261,37 @@ fn a_deleted_topic_counts_as_free_and_goes_before_a_write_is_refused() {
     fill("new");
     assert_eq!(cli.json("topic list --deleted")[0]["kept_partitions"], 0);
     assert!(cli.run("topic undelete old --yes").err.contains("--accept-data-loss"));
+}
+
+#[test]
+fn the_preview_of_a_deletion_says_when_it_cannot_be_undone_for_the_whole_grace() {
+    let Some(dir) = small_disk(208) else { return };
+    let node = Node::try_start_in(&dir, &["log.dir.reserve.bytes=8388608"]).unwrap();
+    let cli = Cli::at(node.addr());
+    let preview = |words: &str| cli.ok(&format!("topic delete {words} --dry-run")).err;
+    cli.ok("topic create large small -p 1");
+    cli.ok("topic create brief -c retention.ms=90000");
+    cli.ok("topic create held -c retention.ms=90000 -c retention.groups=g");
+    cli.ok("topic create compacted -c retention.ms=90000 -c cleanup.policy=compact");
+    for _ in 0..10 {
+        append(&mut node.conn(), "large", Batch::values(&[&"x".repeat(512 << 10)]).encode());
+    }
+    assert!(preview("brief").contains("can be restored for only 1 min 30 s"));
+    assert!(!preview("brief --purge").contains("can be restored"));
+    cli.run_until("topic delete large held compacted --dry-run", |ran| ran.code == 0 && !ran.err.contains("restored"));
+
+    // Above twice the reserve, and below that plus a sixteenth of the disk.
+    fs::write(dir.join("filler"), vec![1; (unused_mebibytes(&dir) as usize - 24) << 20]).unwrap();
+    assert!(preview("large").contains("cannot be restored whole: broker 1 is low on disk space"));
+    cli.run_until("topic delete small --dry-run", |ran| ran.code == 0 && !ran.err.contains("restored"));
+    cli.ok("topic delete large");
+    cli.run_until("topic undelete large --dry-run", |ran| ran.err.contains("has no log left"));
+
+    cli.ok("cluster config set delete.topic.grace.ms=0");
+    assert!(preview("small").contains("cannot be restored: delete.topic.grace.ms is 0"));
+}
+
+fn unused_mebibytes(dir: &Path) -> u64 {
+    let printed = Command::new("df").args(["-m", "--output=avail"]).arg(dir).output().unwrap().stdout;
+    String::from_utf8(printed).unwrap().split_whitespace().last().unwrap().parse().unwrap()
 }

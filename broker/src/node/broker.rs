@@ -225,7 +225,7 @@ async fn run(
     tasks.spawn(maintenance::retain(Arc::clone(services), Arc::clone(&dirs), stop.clone()));
     let held_space = super::held_space::run(services.replica_manager(), Arc::clone(&dirs));
     tasks.spawn(stop.clone().run_until_cancelled_owned(held_space));
-    let kept_space = super::kept_space::run(services.replica_manager(), Arc::clone(&dirs));
+    let kept_space = crate::partition::kept_space::run(services.replica_manager(), Arc::clone(&dirs));
     tasks.spawn(stop.clone().run_until_cancelled_owned(kept_space));
     let tiered_replicas = crate::tier::replica::run(services.replica_manager(), Arc::clone(&dirs));
     tasks.spawn(stop.clone().run_until_cancelled_owned(tiered_replicas));

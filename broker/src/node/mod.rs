@@ -12,7 +12,6 @@ mod group_metrics;
 mod held_space;
 mod hold_metrics;
 mod journals;
-mod kept_space;
 pub(crate) mod lifecycle;
 mod limit_metrics;
 mod link_metrics;

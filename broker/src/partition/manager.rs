@@ -3,6 +3,7 @@
 use std::io;
 use std::ops::Deref;
 use std::path::Path;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use parking_lot::MutexGuard;
@@ -45,6 +46,8 @@ pub struct ReplicaManager {
     pub(crate) moves: LogMoves,
     pub(super) read_offsets: ReadOffsets,
     pub(crate) lost_unread_records: Counter,
+    /// As [`super::kept_space`] has last measured it.
+    pub(super) appended_bytes_per_second: AtomicU64,
     workers: Workers,
     /// Until the task that sends them takes it.
     proposals: Mutex<Option<ProposalQueue>>,
@@ -86,6 +89,7 @@ impl ReplicaManager {
             moves: LogMoves::default(),
             read_offsets: ReadOffsets::default(),
             lost_unread_records: Counter::default(),
+            appended_bytes_per_second: AtomicU64::new(0),
             produce_latency: ProduceLatency::default(),
             tier_cache: TierCache::new(cluster.clock.clone()),
             resources: Resources::default(),

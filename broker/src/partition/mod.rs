@@ -7,6 +7,7 @@ pub(crate) mod disk;
 pub(crate) mod error_map;
 pub(crate) mod fetch;
 pub(crate) mod holds;
+pub(crate) mod kept_space;
 pub(crate) mod mailbox;
 pub(crate) mod manager;
 pub(crate) mod moves;

@@ -6,7 +6,7 @@ use serde_json::json;
 use thalweg_client::{Admin, ClientError, Result};
 use thalweg_inspect::erasure::{EraseOrder, Erased};
 use thalweg_inspect::typed;
-use thalweg_inspect::undeletion::{DeletedTopic, KeptLogs, UndeleteOrder, Undeletion};
+use thalweg_inspect::undeletion::{DeletedTopic, DeletionOutlook, KeptLogs, UndeleteOrder, Undeletion};
 use thalweg_model::{ErrorCode, NodeId};
 
 /// The restorable ones that the caller may describe, oldest first. `None` from Apache Kafka and from an earlier release.
@@ -25,6 +25,14 @@ pub async fn deleted_topics(admin: &Admin) -> Result<Option<Vec<DeletedTopic>>> 
 /// The broker does not respond.
 pub async fn kept_logs(admin: &Admin, node: NodeId) -> Result<KeptLogs> {
     Ok(admin.optional_report::<typed::KeptLogs>(node, "", Duration::ZERO).await?.unwrap_or_default())
+}
+
+/// `None` from Apache Kafka and from an earlier release.
+///
+/// # Errors
+/// The broker does not respond.
+pub async fn deletion_outlook(admin: &Admin, node: NodeId, topics: &[String]) -> Result<Option<DeletionOutlook>> {
+    admin.optional_report::<typed::DeletionOutlook>(node, &json!(topics).to_string(), Duration::ZERO).await
 }
 
 /// # Errors

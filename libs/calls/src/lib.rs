@@ -16,7 +16,7 @@ pub use brokers::{
     api_versions, compression_sample, confirmed_placement, first_records, group_holds, obstacles, obstacles_at,
     recent_arrivals, seen_clients, tiered_space, topic_copies, topic_usage, try_paths, voter_racks,
 };
-pub use deleted::{deleted_topics, erase, kept_logs, undelete};
+pub use deleted::{deleted_topics, deletion_outlook, erase, kept_logs, undelete};
 pub use epochs::epoch_ends;
 pub use groups::{change_group_pause, diagnose_groups, group_pause, last_group_reset, retry_failed};
 pub use limits::{change_limit, change_limits, limit_report, own_limits};

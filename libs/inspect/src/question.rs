@@ -138,6 +138,8 @@ questions! {
     Undelete = 84 => undeletion::Undeletion,
     /// Between brokers. As `KeptLogs`, once all of them are closed. The subject is `[TOPIC_ID, INDEX_OF_THE_DELETION]`.
     SurvivingLogs = 85 => undeletion::KeptLogs,
+    /// The subject is a list of topic names.
+    DeletionOutlook = 86 => undeletion::DeletionOutlook,
     /// The subject is an `AccessRequest`.
     Access = 90 => access::AccessReport,
     Caller = 91 => access::CallerReport,

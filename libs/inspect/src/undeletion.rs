@@ -1,6 +1,6 @@
 //! Deleted topics that can still be restored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +20,18 @@ pub struct DeletedTopic {
     /// The brokers that had its replicas.
     pub brokers: Vec<i32>,
     pub bucket_bytes: u64,
+}
+
+/// What one broker would keep if some topics were deleted now.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeletionOutlook {
+    /// Of the cluster; 0 if deletions are final.
+    pub grace_ms: i64,
+    /// By topic, a retention that ends the grace sooner.
+    pub retention_ms: BTreeMap<String, i64>,
+    /// By topic, the partitions whose logs it would give up at once, for lack of space.
+    pub dropped: BTreeMap<String, BTreeSet<i32>>,
 }
 
 /// The logs of deleted topics that one broker keeps.

@@ -263,7 +263,7 @@ fn classify(request: &InspectRequest) -> Option<Need> {
         Question::BucketHealth | Question::TieredSpace => on_cluster("health"),
         Question::Tiers => on("tiers", ResourceType::Topic, subject.clone()),
         Question::Limits => on_cluster("limits"),
-        Question::OwnLimits => Need::EachItem,
+        Question::OwnLimits | Question::DeletionOutlook => Need::EachItem,
         // The handler of an undeletion checks both names.
         Question::DeletedTopics | Question::KeptLogs | Question::Undelete => Need::EachItem,
         Question::ChangeLimit => on_cluster("limit-order"),

@@ -8,6 +8,7 @@ mod access;
 mod clients;
 mod compaction;
 mod compression;
+mod deletion_outlook;
 mod diagnoses;
 mod erasure;
 mod first_records;
@@ -124,6 +125,7 @@ async fn answer(
             Seek => Box::pin(seek::handle(services, cx, &subject)).await?,
             DeletedTopics => Box::pin(undeletion::list(services, cx)).await,
             KeptLogs => Box::pin(undeletion::kept(services, cx, &subject)).await,
+            DeletionOutlook => Box::pin(deletion_outlook::report(services, cx, &subject)).await?,
             SurvivingLogs => Box::pin(undeletion::surviving(services, &subject)).await?,
             Undelete => Box::pin(undeletion::undelete(services, cx, &subject)).await?,
             Limits => services.limit_usage.report(services),

@@ -265,7 +265,7 @@ fn report(access: Option<Access<'_>>, response: v1::UndeleteResponse, size_bytes
     }
 }
 
-fn shows(access: Option<&Access<'_>>, topic: &str) -> bool {
+pub(super) fn shows(access: Option<&Access<'_>>, topic: &str) -> bool {
     access.is_none_or(|access| access.to(Action::Inspect("usage")).allows(ResourceType::Topic, topic))
 }
 

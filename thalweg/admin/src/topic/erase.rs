@@ -165,7 +165,7 @@ async fn order(client: &Client, node: NodeId, order: EraseOrder) -> Result<Erase
 }
 
 /// Each fits into one request.
-fn batches(names: &[String]) -> impl Iterator<Item = Vec<String>> {
+pub(super) fn batches(names: &[String]) -> impl Iterator<Item = Vec<String>> {
     let longest = names.iter().map(String::len).max().unwrap_or(0);
     names.chunks((BATCH_BYTES_MAX / (longest + r#""","#.len())).max(1)).map(<[String]>::to_vec)
 }

@@ -3,6 +3,7 @@
 mod deletion;
 mod grace;
 pub mod growth;
+mod outlook;
 mod retention;
 mod settings;
 mod writes;
@@ -19,7 +20,7 @@ use thalweg_model::{Offset, TopicPartition};
 use tokio::time::timeout;
 
 pub(crate) use self::deletion::DEAD_LETTER_KEY;
-pub use self::deletion::{check_not_replaced, of_deletions};
+pub use self::deletion::{check_not_replaced, of_deletions, of_purges};
 pub use self::settings::{concerns_defaults, of_alterations, of_defaults};
 pub use self::writes::of_limits;
 use crate::Notes;

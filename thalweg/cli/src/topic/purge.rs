@@ -1,6 +1,6 @@
 //! `thalweg topic delete --purge`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use thalweg_admin::failure::Failure;
 use thalweg_admin::topic::erase::Erasure;
@@ -49,6 +49,7 @@ pub(super) async fn run(verb: &Delete, client: &Client) -> Result<(), Failure> {
 
     // A mistyped name must not look erased.
     erasure.known.extend(doomed.existing.into_iter().map(|topic| topic.name));
+    erasure.known.extend(doomed.deleted.into_iter().map(|topic| topic.name));
     let outcomes = doomed.names.iter().map(|name| {
         let unknown = format!("the cluster knows no {}topic {name}", if verb.only_deleted { "deleted " } else { "" });
         match erasure.known.contains(name) {
@@ -100,9 +101,8 @@ impl Doomed {
     async fn losses(&self, client: &Client) -> Result<Vec<LossView>, Failure> {
         let mut lost = Vec::new();
         if !self.existing.is_empty() {
-            lost = losses::of_deletions(client, &self.existing, &BTreeMap::new()).await?;
+            lost = losses::of_purges(client, &self.existing).await?;
         }
-        lost.iter_mut().for_each(|loss| loss.description += " It cannot be restored.");
         lost.extend(self.deleted.iter().map(|DeletedTopic { name, topic_id, .. }| LossView {
             topics: vec![name.clone()],
             deletes_records: true,

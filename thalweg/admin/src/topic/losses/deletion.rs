@@ -8,7 +8,7 @@ use thalweg_client::{Client, TopicInfo};
 use thalweg_common::text::shell_word;
 use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
 
-use super::{Kept, LossView, counts_before, records, some_of};
+use super::{Kept, LossView, counts_before, outlook, records, some_of};
 use crate::acl::with_right;
 use crate::broker::config::described_broker;
 use crate::clients;
@@ -21,6 +21,26 @@ use crate::topic::{self, protection};
 /// # Errors
 /// A topic is protected.
 pub async fn of_deletions(
+    client: &Client,
+    topics: &[TopicInfo],
+    planned: &BTreeMap<String, String>,
+) -> Result<Vec<LossView>, Failure> {
+    let mut losses = described(client, topics, planned).await?;
+    let warnings = outlook::warnings(client, topics).await;
+    for (loss, topic) in losses.iter_mut().zip(topics) {
+        loss.description.extend(warnings.get(&topic.name).map(|warning| format!(" {warning}")));
+    }
+    Ok(losses)
+}
+
+/// As [`of_deletions`], for deletions that are final.
+pub async fn of_purges(client: &Client, topics: &[TopicInfo]) -> Result<Vec<LossView>, Failure> {
+    let mut losses = described(client, topics, &BTreeMap::new()).await?;
+    losses.iter_mut().for_each(|loss| loss.description += " It cannot be restored.");
+    Ok(losses)
+}
+
+async fn described(
     client: &Client,
     topics: &[TopicInfo],
     planned: &BTreeMap<String, String>,
