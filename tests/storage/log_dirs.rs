@@ -6,6 +6,7 @@ use std::thread;
 
 use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
+use serde_json::json;
 use thalweg_tests::batch::Batch;
 use thalweg_tests::calls::{append, produce, read_from, text, topic_name};
 use thalweg_tests::{Cluster, Conn, tethered, until, until_some};
@@ -88,6 +89,32 @@ fn a_throttled_move_outlasts_a_kill_and_ends_with_its_replica_or_a_cancellation(
     cluster.restart(0);
     cluster.until_led("kept");
     assert!(read_from(&mut Conn::open(cluster.addr(0)), "kept", 0) == written);
+}
+
+#[test]
+fn rebalance_apply_follows_the_log_dirs_of_a_reassignment() {
+    let (cluster, dirs) = with_two_dirs(2);
+    let cli = cluster.cli();
+    cli.ok("broker cordon 2");
+    cli.ok("topic create t u -p 1 -r 1");
+    cli.ok("broker uncordon 2");
+    let apply = |replicas: &[i32], log_dirs: &[&Path]| {
+        let target = |topic| json!({"topic": topic, "partition": 0, "replicas": replicas, "log_dirs": log_dirs});
+        cli.run_with("rebalance apply -", json!({"partitions": [target("t"), target("u")]}).to_string().as_bytes())
+    };
+
+    let refused = apply(&[1, 2], &[Path::new("any"), Path::new("/nowhere")]);
+    assert!(refused.code == 3 && refused.err.contains("broker 2 has no log directory /nowhere"), "{refused:?}");
+    assert_eq!(places(&cluster, 1, "t"), []);
+
+    for side in [1, 0] {
+        let ran = apply(&[1, 2], &[&dirs[0][side], &dirs[1][side]]);
+        assert_eq!(ran.code, 0, "{ran:?}");
+        for (broker, topic) in [(0, "t"), (0, "u"), (1, "t"), (1, "u")] {
+            assert_eq!(places(&cluster, broker, topic), [(dirs[broker][side].clone(), false)]);
+        }
+    }
+    assert!(apply(&[1, 2], &[&dirs[0][0], &dirs[1][0]]).err.contains("moves nothing"));
 }
 
 /// Method: the directory is that of the first start, and each partition has one replica.

@@ -2,13 +2,13 @@
 
 mod balance;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::PlacementReport;
+use thalweg_client::admin::{Admin, LogDir};
 use thalweg_common::format::bytes;
 use thalweg_inspect::log_dirs::{Arrival, DirMove, DirOrder, DirReport};
 use thalweg_model::{ErrorCode, NodeId};
@@ -20,11 +20,50 @@ use crate::broker::obstacles::first_names;
 use crate::failure::Failure;
 
 /// Starts the moves, with one request for each broker. Those that a broker refuses join `notes`.
-pub(super) async fn start(admin: &Admin, moves: &[DirMove], notes: &mut Notes) -> Result<(), Failure> {
+pub async fn start(admin: &Admin, moves: &[DirMove], notes: &mut Notes) -> Result<(), Failure> {
     for (id, moves) in by_broker(moves) {
         notes.extend(order(admin, id, &DirOrder::Move { moves }).await?);
     }
     Ok(())
+}
+
+/// The moves that bring replicas to the `wanted` directories: of those that their broker has, and of those that it is yet to get.
+///
+/// # Errors
+/// A broker does not respond, or has no such directory.
+pub async fn moves_to(admin: &Admin, wanted: &[DirMove]) -> Result<(Vec<DirMove>, Vec<DirMove>), Failure> {
+    let (mut present, mut later) = (Vec::new(), Vec::new());
+    for (id, wanted) in by_broker(wanted) {
+        let unknown = |error| Failure::from(error).at(&format!("log_dirs names a directory of broker {id}"));
+        let dirs = admin.log_dirs(NodeId(id)).await.map_err(unknown)?;
+        let reports = thalweg_calls::log_dir_reports(admin, NodeId(id)).await.map_err(unknown)?.unwrap_or_default();
+        let arriving = reports.iter().flat_map(|dir| &dir.arriving).map(|one| (one.topic.as_str(), one.partition));
+        let (arriving, held) = (BTreeSet::from_iter(arriving), held(&dirs));
+        for one in wanted {
+            if dirs.iter().all(|dir| Path::new(&dir.path) != Path::new(&one.to)) {
+                let paths = Vec::from_iter(dirs.iter().map(|dir| dir.path.as_str())).join(", ");
+                let (tp, to) = (format!("{}-{}", one.topic, one.partition), &one.to);
+                let message = format!("{tp}: broker {id} has no log directory {to}; name one of {paths}, or \"any\"");
+                return Err(Failure::not_found(message));
+            }
+            let key = (one.topic.as_str(), one.partition);
+            match held.get(&key).map(|path| (*path).to_owned()) {
+                // An order for the directory that a replica is in ends its move.
+                Some(from) if Path::new(&from) == Path::new(&one.to) && !arriving.contains(&key) => {}
+                Some(from) => present.push(DirMove { from, ..one }),
+                None => later.push(one),
+            }
+        }
+    }
+    Ok((present, later))
+}
+
+/// The directory of each replica, by topic and partition.
+fn held(dirs: &[LogDir]) -> BTreeMap<(&str, i32), &str> {
+    let held = dirs
+        .iter()
+        .flat_map(|dir| dir.partitions.keys().map(move |tp| ((tp.topic.as_str(), tp.partition.0), dir.path.as_str())));
+    held.collect()
 }
 
 pub fn by_broker(moves: &[DirMove]) -> BTreeMap<i32, Vec<DirMove>> {
@@ -94,10 +133,7 @@ pub fn progress(id: i32, dirs: &[DirReport]) -> String {
 /// For a broker that moves nothing any more: those of its `moves` that were not made, in words.
 pub async fn missed(admin: &Admin, id: i32, moves: &[DirMove], reports: &[DirReport]) -> Result<Vec<String>, Failure> {
     let dirs = admin.log_dirs(NodeId(id)).await?;
-    let held = dirs
-        .iter()
-        .flat_map(|dir| dir.partitions.keys().map(move |tp| ((tp.topic.as_str(), tp.partition.0), &dir.path)));
-    let held = BTreeMap::from_iter(held);
+    let held = held(&dirs);
     let stuck = reports.iter().flat_map(|dir| &dir.stuck);
     let causes = BTreeMap::from_iter(stuck.map(|one| ((one.topic.as_str(), one.partition), one.cause.as_str())));
     let missed = moves.iter().filter_map(|one| {

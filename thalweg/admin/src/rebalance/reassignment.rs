@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use thalweg_client::admin::placement::{PlacementReport, PlanStep};
+use thalweg_inspect::log_dirs::DirMove;
 use thalweg_model::NodeId;
 
 use crate::Notes;
@@ -43,10 +44,10 @@ impl Reassignment {
             notes.push("using the assignment that the tool printed for a rollback".to_owned());
         }
         let found: Reassignment = first_value(text, start)?.0;
-        found.check(notes).map(|()| Some(found))
+        found.check().map(|()| Some(found))
     }
 
-    fn check(&self, notes: &mut Notes) -> Result<(), String> {
+    fn check(&self) -> Result<(), String> {
         if let Some(version) = self.version.filter(|version| *version != 1) {
             return Err(format!("the reassignment has version {version}, but only 1 is supported"));
         }
@@ -60,9 +61,6 @@ impl Reassignment {
                     "{topic}-{partition} needs one entry in log_dirs for each replica, or no log_dirs"
                 ));
             }
-        }
-        if self.partitions.iter().flat_map(|target| target.log_dirs.iter().flatten()).any(|dir| dir != "any") {
-            notes.push("log_dirs is ignored: each broker chooses the directory of a replica".to_owned());
         }
         Ok(())
     }
@@ -99,6 +97,21 @@ impl Reassignment {
             steps.push(step);
         }
         Ok(steps)
+    }
+
+    /// Each replica for which the file names a directory.
+    pub fn log_dirs(&self) -> Vec<DirMove> {
+        let named = self.partitions.iter().flat_map(|Target { topic, partition, replicas, log_dirs }| {
+            let dirs = replicas.iter().zip(log_dirs.iter().flatten()).filter(|(_, dir)| *dir != "any");
+            dirs.map(move |(broker, dir)| DirMove {
+                broker: *broker,
+                topic: topic.clone(),
+                partition: partition.cast_signed(),
+                to: dir.clone(),
+                ..DirMove::default()
+            })
+        });
+        named.collect()
     }
 }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use thalweg_admin::failure::Failure;
+use thalweg_admin::rebalance::log_dirs;
 use thalweg_admin::rebalance::plan::PlanFile;
 use thalweg_admin::rebalance::reassignment::Reassignment;
 use thalweg_admin::rebalance::situation::Situation;
@@ -48,31 +49,46 @@ impl Apply {
             }
         };
         let admin = self.connection.open().await?.admin();
-        let mut file = match input {
-            Input::Plan(plan) => plan,
+        // The replicas that move to another broker can change their directory only once they are there.
+        let (mut file, later) = match input {
+            Input::Plan(plan) => (plan, Vec::new()),
             Input::Kafka(reassignment) => {
                 let situation = with_notes(async |notes| Situation::fetch(&admin, false, notes).await).await?;
                 let steps = reassignment
                     .steps(&situation.report, |topic, partition, to| situation.copied_bytes(topic, partition, to))?;
-                PlanFile::new(&situation, steps)
+                let (present, later) = log_dirs::moves_to(&admin, &reassignment.log_dirs()).await?;
+                let mut file = PlanFile::new(&situation, steps);
+                file.add_log_dir_moves(present);
+                (file, later)
             }
         };
         with_notes(async |notes| file.start(&admin, notes).await).await?;
-        let (steps, log_dir_moves) = (file.steps, file.log_dir_moves);
+        let (steps, mut log_dir_moves) = (file.steps, file.log_dir_moves);
         let count = steps.len() + log_dir_moves.len();
-        if count == 0 {
+        if count == 0 && later.is_empty() {
             note("the plan moves nothing");
             return Ok(());
         }
-        note(&format!("started {count} move(s); they continue if this command is interrupted"));
-        if !self.no_wait && !steps.is_empty() {
+        if count > 0 {
+            note(&format!("started {count} move(s); they continue if this command is interrupted"));
+        }
+        if !later.is_empty() {
+            let count = later.len();
+            note(&format!(
+                "{count} new replica(s) go to their log_dirs once they are copied; if this command ends before that, apply the \
+                 file again"
+            ));
+        }
+        if self.no_wait {
+            return Ok(());
+        }
+
+        if !steps.is_empty() {
             watch(&admin, &steps).await?;
         }
-        if self.no_wait || log_dir_moves.is_empty() {
-            Ok(())
-        } else {
-            watch_log_dirs::watch(&admin, &log_dir_moves).await
-        }
+        with_notes(async |notes| log_dirs::start(&admin, &later, notes).await).await?;
+        log_dir_moves.extend(later);
+        if log_dir_moves.is_empty() { Ok(()) } else { watch_log_dirs::watch(&admin, &log_dir_moves).await }
     }
 }
 
