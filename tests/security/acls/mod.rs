@@ -25,6 +25,7 @@ mod clients;
 mod consumers;
 mod dead_letters;
 mod outbound;
+mod resets;
 mod server;
 mod several;
 mod streams;

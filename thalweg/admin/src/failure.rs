@@ -131,6 +131,12 @@ impl Failure {
         Failure { message: format!("{place}: {}", self.message), ..self }
     }
 
+    /// Says what has come of it.
+    #[must_use]
+    pub(crate) fn and(self, outcome: &str) -> Failure {
+        Failure { message: format!("{}; {outcome}", self.message), ..self }
+    }
+
     #[must_use]
     pub fn with_error_code(self, code: ErrorCode) -> Failure {
         Failure { error_code: Some(code), ..self }

@@ -7,6 +7,7 @@ pub mod explain;
 pub mod history;
 pub mod intent;
 pub mod lag;
+mod partial_reset;
 pub mod pause;
 pub mod problems;
 pub mod progress;

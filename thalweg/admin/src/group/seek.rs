@@ -14,6 +14,7 @@ use thalweg_model::{ErrorCode, Offset, Timestamp, TopicPartition};
 
 use super::history::GroupHistory;
 use super::intent::Intent;
+use super::partial_reset::{self, RefusedReset};
 use super::pause;
 use super::progress::Progress;
 use super::undo::{self, Former};
@@ -158,17 +159,23 @@ impl Seek {
                 former.and_then(|one| one.metadata.as_deref()).unwrap_or_else(|| history.metadata_after_seek(tp)),
             )
         }));
-        if kind == GroupKind::Share {
+        let stored = if kind == GroupKind::Share {
             let offsets = moves.iter().map(|(tp, step)| (tp.clone(), step.to)).collect();
             match target {
-                Target::Position(_) => admin.set_share_offsets(&self.group, &offsets).await?,
-                Target::Former(_, reset_at) => admin.restore_share_offsets(&self.group, &offsets, reset_at).await?,
+                Target::Position(_) => admin.set_share_offsets(&self.group, &offsets).await,
+                Target::Former(_, reset_at) => admin.restore_share_offsets(&self.group, &offsets, reset_at).await,
             }
         } else if member_count > 0 && !(is_withheld && holders.is_empty()) {
-            let fenced = admin.seek_group_live(&self.group, &offsets).await?;
-            notes.push(format!("fenced {fenced} member(s); they rejoin and resume from the new offsets"));
+            let fenced = admin.seek_group_live(&self.group, &offsets).await;
+            fenced.map(|count| {
+                notes.push(format!("fenced {count} member(s); they rejoin and resume from the new offsets"))
+            })
         } else {
-            admin.seek_group(&self.group, &offsets).await?;
+            admin.seek_group(&self.group, &offsets).await
+        };
+        if let Err(error) = stored {
+            let refused = RefusedReset { group: &self.group, kind, moves: &moves, error };
+            return Err(partial_reset::failures(&admin, vec![refused], notes).await.remove(0));
         }
         if moves.values().any(|step| step.from != Some(step.to)) {
             notes.extend(undo::notes(&admin, std::slice::from_ref(&self.group)).await);

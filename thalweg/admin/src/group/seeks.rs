@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_calls::{GroupSeek, seek_groups};
-use thalweg_client::admin::GroupDescription;
+use thalweg_client::admin::{GroupDescription, GroupKind};
 use thalweg_client::consumer::CommittedOffset;
 use thalweg_client::{Client, ClientError, Isolation, OffsetSpec};
 use thalweg_common::text::shell_word;
@@ -13,6 +13,7 @@ use thalweg_model::collect::CollectTree;
 use thalweg_model::{Offset, TopicPartition};
 
 use super::history::GroupHistory;
+use super::partial_reset::{self, RefusedReset};
 use super::seek::{Moves, plan_moves, without_offsets};
 use super::undo;
 use crate::Notes;
@@ -80,13 +81,20 @@ impl Seeks<'_> {
             indexes.push(index);
             seeks.push(GroupSeek { group, offsets });
         }
-        let (committed, mut moved) = (seek_groups(&admin, &seeks).await, Vec::new());
+        let committed = seek_groups(&admin, &seeks).await;
+        let (mut moved, mut refused, mut refused_indexes) = (Vec::new(), Vec::new(), Vec::new());
         for (index, result) in indexes.into_iter().zip(committed) {
+            let (group, Ok(moves)) = (&groups[index].group_id, &results[index]) else { continue };
             if let Err(error) = result {
-                results[index] = Err(error.into());
-            } else if results[index].iter().flat_map(Moves::values).any(|step| step.from != Some(step.to)) {
-                moved.push(groups[index].group_id.clone());
+                refused.push(RefusedReset { group, kind: GroupKind::Classic, moves, error });
+                refused_indexes.push(index);
+            } else if moves.values().any(|step| step.from != Some(step.to)) {
+                moved.push(group.clone());
             }
+        }
+        let failures = partial_reset::failures(&admin, refused, notes).await;
+        for (index, failure) in refused_indexes.into_iter().zip(failures) {
+            results[index] = Err(failure);
         }
         notes.extend(undo::notes(&admin, &moved).await);
         Ok(results)
