@@ -6,6 +6,7 @@
 
 pub(crate) mod offsets;
 
+use std::fmt::Write;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -40,7 +41,7 @@ pub fn read_offsets(disk: &dyn Disk, path: &Path) -> Result<Option<OffsetCheckpo
 pub fn write_offsets(disk: &dyn Disk, path: &Path, offsets: &OffsetCheckpoint) -> io::Result<()> {
     let mut text = format!("{VERSION}\n{}\n", offsets.iter().count());
     for (topic, partition, offset) in offsets.iter() {
-        text.push_str(&format!("{topic} {partition} {offset}\n"));
+        writeln!(text, "{topic} {partition} {offset}").expect("a string takes any text");
     }
     replace(disk, path, text.as_bytes())
 }

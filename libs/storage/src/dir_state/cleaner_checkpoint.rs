@@ -21,6 +21,8 @@ pub(crate) struct CleanerCheckpoint {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     state: Mutex<State>,
+    /// The raises that wait for `state`. The first to get it stores them all in one write.
+    raises: Mutex<Vec<Raise>>,
 }
 
 #[derive(Debug)]
@@ -28,25 +30,41 @@ struct State {
     offsets: OffsetCheckpoint,
     /// The file may have an entry that is too high.
     is_lowering: bool,
+    /// The file may lack a raise.
+    is_raising: bool,
+}
+
+#[derive(Debug)]
+struct Raise {
+    tp: TopicPartition,
+    offset: Offset,
+    is_void: Arc<AtomicBool>,
 }
 
 impl CleanerCheckpoint {
     pub(crate) fn new(disk: Arc<dyn Disk>, path: PathBuf, offsets: OffsetCheckpoint) -> CleanerCheckpoint {
-        CleanerCheckpoint { disk, path, state: Mutex::new(State { offsets, is_lowering: false }) }
+        let state = Mutex::new(State { offsets, is_lowering: false, is_raising: false });
+        CleanerCheckpoint { disk, path, state, raises: Mutex::default() }
     }
 
     pub(crate) fn offset(&self, tp: &TopicPartition) -> Offset {
         self.state().offsets.get(tp).unwrap_or(Offset::ZERO)
     }
 
-    /// Does nothing once `is_void` is set. A writer sets it before it calls [`CleanerCheckpoint::lower`].
-    pub(crate) fn raise(&self, tp: &TopicPartition, offset: Offset, is_void: &AtomicBool) -> io::Result<()> {
+    /// Durable on return. Does nothing once `is_void` is set. A writer sets it before it calls [`CleanerCheckpoint::lower`].
+    pub(crate) fn raise(&self, tp: &TopicPartition, offset: Offset, is_void: &Arc<AtomicBool>) -> io::Result<()> {
+        self.raises.lock().push(Raise { tp: tp.clone(), offset, is_void: Arc::clone(is_void) });
         let mut state = self.state();
-        if is_void.load(Ordering::Acquire) {
-            return Ok(());
+        let raises = std::mem::take(&mut *self.raises.lock());
+        for raise in raises.into_iter().filter(|raise| !raise.is_void.load(Ordering::Acquire)) {
+            state.offsets.insert(raise.tp, raise.offset);
+            state.is_raising = true;
         }
-        state.offsets.insert(tp.clone(), offset);
-        checkpoint::write_offsets(&*self.disk, &self.path, &state.offsets)
+        if state.is_raising {
+            checkpoint::write_offsets(&*self.disk, &self.path, &state.offsets)?;
+            state.is_raising = false;
+        }
+        Ok(())
     }
 
     /// Durable on return. Offset 0 removes the entry.
@@ -86,4 +104,41 @@ impl CleanerCheckpoint {
 /// The lowest marker among these file names.
 pub(crate) fn find_marker<'a>(names: impl Iterator<Item = &'a String>) -> Option<Offset> {
     names.filter_map(|name| partition_dir::offset_of(name, CLEAN_MARKER)).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use thalweg_model::{PartitionIndex, TopicName};
+    use thalweg_world::disk::{Fault, Operation, SimDisk};
+
+    use super::*;
+
+    /// Goal: a raise whose entry another one took is durable on return, also if that one failed. Method: three raises wait for
+    /// the lock, one of them becomes void meanwhile, and the first write is refused.
+    #[test]
+    fn waiting_raises_share_a_write_and_repeat_one_that_failed() {
+        let (disk, path) = (Arc::new(SimDisk::new()), PathBuf::from("/checkpoint"));
+        let cleaned = CleanerCheckpoint::new(disk.clone(), path.clone(), OffsetCheckpoint::new());
+        let flags: [Arc<AtomicBool>; 3] = Default::default();
+        disk.inject(Fault { operation: Operation::Rename, skip: 0, error: io::ErrorKind::StorageFull, short: 0 });
+
+        let failed_count = thread::scope(|scope| {
+            let (cleaned, held) = (&cleaned, cleaned.state());
+            let threads = Vec::from_iter((0..).zip(&flags).map(|(index, is_void)| {
+                let tp = TopicPartition::new(TopicName::new("t").unwrap(), PartitionIndex(index));
+                scope.spawn(move || cleaned.raise(&tp, Offset(7), is_void))
+            }));
+            while cleaned.raises.lock().len() < flags.len() {
+                thread::yield_now();
+            }
+            flags[1].store(true, Ordering::Release);
+            drop(held);
+            threads.into_iter().filter_map(|thread| thread.join().unwrap().err()).count()
+        });
+
+        assert_eq!(failed_count, 1);
+        assert_eq!(disk.contents(&path).unwrap(), b"0\n2\nt 0 7\nt 2 7\n");
+    }
 }

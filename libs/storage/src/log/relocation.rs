@@ -86,7 +86,7 @@ impl PartitionLog {
             target.checkpoint()?;
             let cleaned_offset = self.dir.cleaned.offset(&self.tp);
             if cleaned_offset > Offset::ZERO {
-                target.cleaned.raise(&self.tp, cleaned_offset, &false.into())?;
+                target.cleaned.raise(&self.tp, cleaned_offset, &Arc::default())?;
             }
             target.disk.rename(&copy.path, &folder.path)?;
             target.disk.sync_dir(&target.path)?;
