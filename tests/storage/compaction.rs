@@ -40,7 +40,11 @@ fn lead(cluster: &Cluster, cli: &Cli, id: usize) {
 
 /// `records` is a list such as `a=1 b=`; an empty value is a tombstone.
 fn produce(cli: &Cli, records: &str) {
-    cli.ok_with("topic produce t -K = -Z", records.replace(' ', "\n").as_bytes());
+    produce_to(cli, "t", records);
+}
+
+fn produce_to(cli: &Cli, topic: &str, records: &str) {
+    cli.ok_with(&format!("topic produce {topic} -K = -Z"), records.replace(' ', "\n").as_bytes());
 }
 
 fn consume(cli: &Cli) -> String {
@@ -99,6 +103,28 @@ fn the_cleaner_follows_the_topic_settings_and_says_what_it_waits_for() {
     cli.ok("topic alter t --set max.compaction.lag.ms=1 --set delete.retention.ms=0");
     produce(&cli, &(numbered(200, "") + " x=1"));
     until("the idle log is rolled and loses its tombstones", || consume(&cli) == "x=1");
+}
+
+/// Goal: passes that overlap lose no cleaned offset. Method: many small logs are compacted together, and the node is killed.
+#[test]
+fn small_logs_that_are_compacted_together_are_all_in_the_checkpoint() {
+    let (mut node, cli) = node(&[]);
+    cli.ok("topic create many -p 24 -c cleanup.policy=compact");
+    produce_to(&cli, "many", &format!("{} {}", numbered(400, "old"), numbered(400, "new")));
+    let results = cli.json("topic compact many");
+    node.kill();
+
+    let checkpoint = fs::read_to_string(node.data_dir().join("logs/cleaner-offset-checkpoint")).unwrap();
+    let mut cleaned_count = 0;
+    for result in results.as_array().unwrap() {
+        let line = format!("\nmany {} {}\n", result["partition"], result["cleaned_offset"]);
+        assert!(checkpoint.contains(&line), "{line} is not in {checkpoint}");
+        cleaned_count += result["cleaned_offset"].as_i64().unwrap();
+    }
+    assert_eq!(cleaned_count, 800);
+    node.restart();
+    let values = cli.ok_when_answered("topic consume many -e").out;
+    assert_eq!(values, "new\n".repeat(400));
 }
 
 #[test]

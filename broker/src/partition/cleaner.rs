@@ -22,9 +22,11 @@ use crate::config::keys;
 pub(crate) struct LogCleaner {
     manager: Arc<ReplicaManager>,
     /// The most urgent replica is last. Weak, so that the files of a deleted partition are closed.
-    queue: Vec<Weak<Partition>>,
+    queue: Vec<(Urgency, Weak<Partition>)>,
     /// Each returns whether it completed a pass.
     running: JoinSet<bool>,
+    /// Whether all running passes are brief.
+    are_all_brief: bool,
 }
 
 /// Why this broker cleans nothing.
@@ -36,13 +38,15 @@ pub(crate) struct Disabled;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Urgency {
     is_requested: bool,
+    /// A requested pass over a small log. It mostly waits for syncs, so [`BRIEF_PASS_COUNT`] of them count as one thread.
+    is_brief: bool,
     overdue_ms: i64,
     dirty_per_mille: u32,
 }
 
 impl LogCleaner {
     pub(crate) fn new(manager: Arc<ReplicaManager>) -> LogCleaner {
-        LogCleaner { manager, queue: Vec::new(), running: JoinSet::new() }
+        LogCleaner { manager, queue: Vec::new(), running: JoinSet::new(), are_all_brief: true }
     }
 
     /// Returns after `stop`, once the running passes have removed their files.
@@ -74,12 +78,16 @@ impl LogCleaner {
     }
 
     fn start_passes(&mut self) {
-        while self.running.len() < thread_count(&self.manager)
-            && let Some(next) = self.queue.pop()
+        let thread_count = thread_count(&self.manager);
+        self.are_all_brief |= self.running.is_empty();
+        while let Some((urgency, next)) = self
+            .queue
+            .pop_if(|(next, _)| self.running.len() < pass_count(thread_count, self.are_all_brief && next.is_brief))
         {
             if let Some(partition) = next.upgrade() {
+                self.are_all_brief &= urgency.is_brief;
                 partition.compaction.activity().is_running = true;
-                self.running.spawn(pass::clean(Arc::clone(&self.manager), partition));
+                self.running.spawn(pass::clean(Arc::clone(&self.manager), partition, urgency.is_brief));
             }
         }
     }
@@ -108,7 +116,7 @@ impl LogCleaner {
             statuses.extend(status);
         }
         due.sort_by_key(|(urgency, _)| *urgency);
-        self.queue = due.into_iter().map(|(_, partition)| partition).collect();
+        self.queue = due;
 
         let metrics = &manager.metrics.cleaner;
         metrics.partitions_failed.set(failed_count);
@@ -124,8 +132,12 @@ impl Urgency {
         // Expired tombstones add no dirty bytes, and busy logs would otherwise always go first.
         let ratio =
             |status: CleanerStatus| if status.due == Some(Due::Tombstones) { 1.0 } else { status.dirty_ratio() };
+        let is_small = |status: CleanerStatus| {
+            status.clean_bytes + status.dirty_bytes + status.uncleanable_bytes <= BRIEF_BYTES_MAX
+        };
         Urgency {
             is_requested,
+            is_brief: is_requested && status.is_some_and(is_small),
             overdue_ms: status.map_or(0, |status| status.overdue_ms),
             dirty_per_mille: (status.map_or(0.0, ratio) * 1000.0) as u32,
         }
@@ -140,6 +152,10 @@ async fn status_of(manager: &ReplicaManager, partition: &Arc<Partition>) -> Opti
     let status = manager.workers().ask(partition, |writer| {
         if let Err(error) = writer.roll_for_cleaning(false) {
             debug!(tp = %writer.partition().tp(), %error, "the active segment cannot be rolled for cleaning");
+        }
+        // The flushes of all requested logs then run together, and no pass waits for its own.
+        if writer.partition().compaction.activity().requested.is_some() {
+            writer.flush_soon();
         }
         writer.cleaner_status()
     });
@@ -160,11 +176,19 @@ fn thread_count(manager: &ReplicaManager) -> usize {
     manager.running_value(manager.node_id(), keys::LOG_CLEANER_THREADS).clamp(1, THREADS_MAX) as usize
 }
 
+/// How many passes run at a time. They share the memory for key maps equally.
+fn pass_count(thread_count: usize, are_brief: bool) -> usize {
+    if are_brief { (thread_count * BRIEF_PASS_COUNT).min(THREADS_MAX as usize) } else { thread_count }
+}
+
 fn backoff(manager: &ReplicaManager) -> Duration {
     manager.running_value(manager.node_id(), keys::LOG_CLEANER_BACKOFF_MS).min(BACKOFF_MAX)
 }
 
 /// Passes share the runtime's blocking threads with other work.
 const THREADS_MAX: u64 = 64;
+/// A worker syncs while it rolls and swaps segments, and its appends wait behind up to this many of those for each thread.
+const BRIEF_PASS_COUNT: usize = 4;
+const BRIEF_BYTES_MAX: u64 = 1 << 20;
 /// Keeps the sum with an `Instant` in range.
 const BACKOFF_MAX: Duration = Duration::from_secs(365 * 24 * 3600);

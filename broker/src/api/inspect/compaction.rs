@@ -1,5 +1,6 @@
 //! Inspect requests about the compaction of this broker's replicas: see [`thalweg_inspect::compaction`].
 
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 use thalweg_inspect::compaction::{CompactionRequest, ReplicaCompaction};
 use thalweg_model::{ErrorCode, Offset, PartitionIndex, Refusal};
@@ -29,11 +30,11 @@ pub(crate) async fn handle(services: &Services, subject: &str) -> Result<Value, 
 
 async fn status(services: &Services, topic: &str) -> Vec<ReplicaCompaction> {
     let Some(topic) = services.partitions.topic(topic) else { return Vec::new() };
+    let compacted = Vec::from_iter(topic.partitions().filter(|partition| partition.is_compacted()));
     let mut reports = Vec::new();
-    for partition in topic.partitions() {
-        if partition.is_compacted() {
-            reports.extend(report::report(services, partition).await);
-        }
+    for some in compacted.chunks(REPORTS_AT_ONCE) {
+        let asked = Vec::from_iter(some.iter().map(|partition| report::report(services, partition)));
+        reports.extend(join_all(asked).await.into_iter().flatten());
     }
     reports
 }
@@ -55,3 +56,6 @@ fn compact(services: &Services, topic: &str, ends: &[(i32, i64)]) -> Result<(), 
     }
     Ok(())
 }
+
+/// A report waits for its worker, which syncs for the running passes. These wait together.
+const REPORTS_AT_ONCE: usize = 128;

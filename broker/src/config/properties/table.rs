@@ -144,7 +144,7 @@ pub const PROPERTIES: &[Property] = &[
     number("log.cleaner.max.compaction.lag.ms", Long, "9223372036854775807", 1, TopicDefault("max.compaction.lag.ms"), "an uncompacted record of this age makes its log due for compaction"),
     other("log.cleaner.min.cleanable.ratio", Double, "0.5", TopicDefault("min.cleanable.dirty.ratio"), "the uncompacted share of a log above which compaction starts"),
     number("log.cleaner.min.compaction.lag.ms", Long, "0", 0, TopicDefault("min.compaction.lag.ms"), "a record is not compacted before this age"),
-    number("log.cleaner.threads", Int, "1", 1, Running, "how many logs are compacted at a time; at most 64 are used"),
+    number("log.cleaner.threads", Int, "1", 1, Running, "how many logs are compacted at a time, or four times as many small ones on request; at most 64 are used"),
     other("log.cleanup.policy", List, "delete", TopicDefault("cleanup.policy"), "delete (apply retention), compact (keep the last value of each key), or both"),
     number("log.dir.reserve.bytes", Long, "67108864", 0, Broker, "a log directory with less free space refuses produce requests"),
     other("log.dirs", List, "", Shown, "the log directories of this broker"),

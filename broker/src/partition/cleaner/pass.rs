@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
 use super::state::Failure;
-use super::{backoff, thread_count};
+use super::{backoff, pass_count, thread_count};
 use crate::config::keys;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
@@ -25,6 +25,7 @@ use crate::partition::writer::PartitionWriter;
 struct Cleaning {
     manager: Arc<ReplicaManager>,
     partition: Arc<Partition>,
+    is_brief: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -41,8 +42,8 @@ enum PassError {
 static POSTPONED: Lasting = Lasting::new();
 
 /// Runs one pass, or as many as an operator's request needs. Returns whether the log may be due again at once.
-pub(super) async fn clean(manager: Arc<ReplicaManager>, partition: Arc<Partition>) -> bool {
-    let cleaning = Cleaning { manager, partition };
+pub(super) async fn clean(manager: Arc<ReplicaManager>, partition: Arc<Partition>, is_brief: bool) -> bool {
+    let cleaning = Cleaning { manager, partition, is_brief };
     let requested = cleaning.partition.compaction.activity().requested;
     let result = match requested {
         Some(end) => cleaning.compact_to(end).await.map(|()| true),
@@ -102,7 +103,7 @@ impl Cleaning {
         let job = self.ask(move |writer| writer.cleaning_job(is_forced)).await?.map_err(CleanError::from)?;
         let Some(mut job) = job else { return Ok(None) };
         let buffer_bytes = manager.running_value(manager.node_id(), keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE);
-        let memory_bytes = buffer_bytes / thread_count(manager);
+        let memory_bytes = buffer_bytes / pass_count(thread_count(manager), self.is_brief);
         let stats = loop {
             let cleaning = self.clone();
             let step = spawn_blocking(move || job.run(memory_bytes, &mut |bytes| cleaning.pace(bytes))).await??;
