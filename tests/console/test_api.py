@@ -211,6 +211,17 @@ class Api(unittest.TestCase):
         self.assertTrue(pages[0]["partial"])
         self.assertEqual(sum(page["scanned"] for page in pages), 1001)
 
+    def test_a_search_of_many_partitions_stops_at_its_budget_and_continues(self) -> None:
+        self.node.cli("topic", "create", "broad", "-p150")
+        producer = Producer({"bootstrap.servers": self.node.kafka, "compression.type": "zstd"})
+        for partition in range(150):
+            producer.produce("broad", "x" * 900_000, partition=partition)
+        producer.flush()
+        pages = list(self.pages(topic="broad", key="absent", limit=10))
+        self.assertTrue(pages[0]["partial"])
+        self.assertLess(pages[0]["scanned"], 100)
+        self.assertEqual(sum(page["scanned"] for page in pages), 150)
+
     def separate_roles(self, *flags):
         coordinator, broker = Node(), Node()
         self.addCleanup(coordinator.start("--roles", "coordinator", "--coordinator-listen", coordinator.grpc).kill)

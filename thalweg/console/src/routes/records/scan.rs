@@ -50,14 +50,15 @@ impl Scan<'_> {
         let first_count = (self.limit / unread.clone().count().max(1) + 1) as i64;
         let mut queue: VecDeque<(i32, i64)> = unread.map(|(partition, _)| (*partition, first_count)).collect();
         let mut has_progress = false;
-        while !queue.is_empty() && started.elapsed() < TIME_BUDGET && scanned.bytes < BYTES_BUDGET {
+        while !queue.is_empty() && !scanned.has_spent_budget(started) {
             let window_bytes = (ROUND_BYTES / queue.len() as u64).max(WINDOW_BYTES);
-            let round = queue.drain(..queue.len().min(PARTITIONS_AT_ONCE));
+            let single_count = queue.iter().take(SINGLE_OFFSETS_AT_ONCE).take_while(|(_, count)| *count == 1).count();
+            let round = queue.drain(..queue.len().min(PARTITIONS_AT_ONCE).max(single_count));
             let round = round.map(|(partition, count)| (partition, self.window(page, partition, count)));
             let (stable, unstable): (BTreeMap<_, _>, _) = round.partition(|(_, window)| window.is_stable);
             let (mut open, mut done) = ([stable, unstable], Vec::new());
             for (consumer, windows) in consumers.iter_mut().zip(&mut open) {
-                done.extend(self.read(consumer, windows, started + TIME_MAX, &mut scanned).await?);
+                done.extend(self.read(consumer, windows, started, &mut scanned).await?);
             }
             for (partition, window) in done {
                 has_progress = true;
@@ -94,15 +95,18 @@ impl Scan<'_> {
         &mut self,
         consumer: &mut Consumer,
         open: &mut BTreeMap<i32, Window>,
-        deadline: Instant,
+        started: Instant,
         scanned: &mut Scanned,
     ) -> Result<Vec<(i32, Window)>> {
         let start = |(partition, window): (&i32, &Window)| {
             Ok((topic_partition(self.topic, *partition)?, StartAt::Offset(Offset(window.offsets.start))))
         };
         consumer.assign(open.iter().map(start).collect::<Result<Vec<_>>>()?)?;
-        let mut done = Vec::new();
+        let (deadline, mut done) = (started + TIME_MAX, Vec::new());
         'polls: while !open.is_empty() && Instant::now() < deadline {
+            if done.len() >= PARTITIONS_AT_ONCE && scanned.has_spent_budget(started) {
+                break;
+            }
             let Some(mut set) = consumer.poll(deadline - Instant::now()).await? else { break };
             let (tp, next_offset) = (set.tp.clone(), set.next_offset.0);
             let Some(window) = open.get_mut(&tp.partition.0) else { continue };
@@ -157,6 +161,12 @@ impl Scan<'_> {
         let (offset, time_ms) = (record.offset.0, record.timestamp.0);
         window.matches.push_back(Found { offset, time_ms, earlier_count: window.record_count, record: value });
         Ok(())
+    }
+}
+
+impl Scanned {
+    fn has_spent_budget(&self, started: Instant) -> bool {
+        started.elapsed() >= TIME_BUDGET || self.bytes >= BYTES_BUDGET
     }
 }
 
@@ -220,6 +230,9 @@ fn record_value(partition: i32, record: &Record, found: &Match, bytes_max: usize
 /// The state of a transaction at or above the last stable offset, unless it is known to be open.
 pub(super) const PENDING: &str = "pending";
 const PARTITIONS_AT_ONCE: usize = 16;
+/// Windows of one offset, as a topic with more partitions than the page has records begins with. The first response for such a
+/// window completes it, so a budget can end their round without losing what was read.
+const SINGLE_OFFSETS_AT_ONCE: usize = 1_024;
 /// No further window is started after either budget is spent.
 pub(super) const TIME_BUDGET: Duration = Duration::from_secs(3);
 pub(super) const BYTES_BUDGET: u64 = 64 << 20;
