@@ -205,6 +205,24 @@ fn the_dry_run_lists_what_will_not_carry_over_and_the_rest_is_copied() {
 }
 
 #[test]
+fn a_failed_copy_resumes_when_its_source_replaces_the_newcomer() {
+    let pair = Pair::start();
+    pair.old.ok("topic create orders");
+    pair.write("orders", &["a", "b"]);
+    pair.link("--topics orders");
+    pair.until_copied("orders");
+    pair.old.ok("topic delete orders");
+    pair.old.ok("topic create orders");
+    pair.write("orders", &["x", "y", "z"]);
+    pair.until_status("deleted and created again");
+
+    pair.old.ok("topic undelete orders --replace --yes");
+    pair.old.ok("topic produce orders --partition 0 --value c");
+    pair.assert_same_log("orders", 0);
+    assert_eq!(pair.new.ok("topic consume orders -e").out, "a\nb\nc\n");
+}
+
+#[test]
 fn a_deleted_or_recreated_source_topic_leaves_the_copy_as_it_is() {
     let pair = Pair::start();
     pair.old.ok("topic create orders");

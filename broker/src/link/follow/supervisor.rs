@@ -32,7 +32,7 @@ use crate::machine::link::follow::items::{Items, Reach};
 use crate::machine::link::follow::offsets::{Offsets, Outcome, Scope, SourceGroup, Unread};
 use crate::machine::link::follow::pauses::Pauses;
 use crate::machine::link::follow::promotion::{self, Promotion, Round, Step};
-use crate::machine::link::follow::topics::Topics;
+use crate::machine::link::follow::topics::{self, Topics};
 use crate::machine::link::follow::{Ends, Local, Pace, Read, Selection, batches, idle_pause};
 
 /// Never returns, and may be dropped wherever it waits.
@@ -287,6 +287,10 @@ impl Supervisor {
             let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
             let results = self.change(Kind::FollowTopics(v1::SourceTopics { topics })).await?;
             names.iter().zip(&results).for_each(|(name, result)| self.topics.answered(name, refusal(result)));
+        }
+        for names in batches(topics::restored(&local, &source.catalog), String::len) {
+            self.changed_at = Instant::now();
+            self.change(Kind::Retry(v1::LinkedTopicNames { names })).await?;
         }
         Ok(())
     }

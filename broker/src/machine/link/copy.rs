@@ -370,7 +370,7 @@ impl LinkCopy {
                 continue;
             }
             match topics {
-                Ok(topics) => partition.looked_up(now, topics.get(name.as_str()).unwrap_or(&missing), &mut self.out),
+                Ok(topics) => partition.looked_up(now, topics.get(name.as_str()).unwrap_or(&missing)),
                 Err(error) => partition.source_failed(now, error.clone()),
             }
             if let Some((broker, _)) = partition.leader {

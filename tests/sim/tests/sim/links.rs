@@ -57,13 +57,17 @@ fn a_source_that_ends_one_record_earlier_fails_and_one_that_has_not_committed_it
 }
 
 #[test]
-fn a_recreated_topic_fails_and_keeps_its_records() {
+fn a_copy_waits_while_another_topic_has_the_name_of_its_source() {
     let mut world = copied(None);
-    world.source_id = TopicId([3; 16]);
+    let source_id = std::mem::replace(&mut world.source_id, TopicId([3; 16]));
     world.write(0, 1, 0);
     world.run(5000);
-    world.assert_failed(0, "recreated");
+    assert!(world.status()[0].error.is_some());
     assert_eq!(world.locals[0].end(), Offset(9));
+
+    world.source_id = source_id;
+    world.run(5000);
+    world.assert_copied(0);
 }
 
 #[test]

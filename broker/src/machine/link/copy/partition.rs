@@ -223,12 +223,16 @@ impl PartitionCopy {
         }));
     }
 
-    pub(super) fn looked_up(&mut self, now: MonoTime, topic: &SourceTopic, out: &mut Outbox) {
+    pub(super) fn looked_up(&mut self, now: MonoTime, topic: &SourceTopic) {
         let (expected, index) = (self.assignment.source_id, self.assignment.key.1);
         match topic {
             SourceTopic::Error(error) => self.source_failed(now, error.clone()),
+            // The supervisor fails the whole topic, and sees when its source is restored.
             SourceTopic::Found { id, .. } if *id != expected && !expected.is_zero() => {
-                self.doubt(now, format!("the topic was recreated at the source: its id is {id}, not {expected}"), out);
+                self.source_failed(
+                    now,
+                    format!("the topic was recreated at the source: its id is {id}, not {expected}"),
+                );
             }
             SourceTopic::Found { leaders, .. } => {
                 self.leader = usize::try_from(index.0).ok().and_then(|index| *leaders.get(index)?);

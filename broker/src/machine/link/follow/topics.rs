@@ -108,8 +108,9 @@ impl Topics {
             return None;
         }
         if known.is_some_and(|known| known.is_recreated(source)) {
-            change.failure = "the source topic was deleted and created again, so only this copy has the old records. To \
-                              keep them, promote it with --force; to copy the new topic, export them and remove the copy"
+            change.failure = "the source topic was deleted and created again, so this copy may be the last with the old \
+                              records. It resumes if `topic undelete --replace` restores the source. Otherwise, to keep \
+                              them, promote it with --force; to copy the new topic, export them and remove the copy"
                 .to_owned();
             return Some(change);
         }
@@ -180,6 +181,18 @@ fn stop_deleting(refused: &v1::SourceTopic, known: &LocalTopic, here: LocalConfi
     let configs = here.keep_everything(taken);
     let is_needed = refused.failure.is_empty() && refused.configs != *taken && configs != *taken;
     is_needed.then(|| v1::SourceTopic { configs, partition_count: known.partition_count, ..refused.clone() })
+}
+
+/// The copies that have failed because another topic took the name of their source, and whose source has been restored since.
+pub(crate) fn restored(local: &Local, catalog: &Catalog) -> Vec<String> {
+    let failed = local.topics.iter().filter(|(_, topic)| !topic.record.failure.is_empty());
+    let restored = failed.filter(|(name, topic)| {
+        let is_back = |source: &SourceTopic| {
+            topic.record.source_topic_id[..] == source.id.0[..] && source.partition_count >= Some(topic.partition_count)
+        };
+        topic.is_copied() && !topic.record.needs_rewind && catalog.get(*name).is_some_and(is_back)
+    });
+    restored.map(|(name, _)| name.clone()).collect()
 }
 
 /// Whether the link is to create this topic.
