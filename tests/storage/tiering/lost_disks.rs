@@ -114,7 +114,10 @@ fn three_brokers_upload_evict_read_delete_and_restore_with_a_real_server() {
     tiered.assert_readable(10..35);
     assert!(tiered.cli.ok("topic consume t -G g -c 1").out.starts_with("record 00029"));
 
-    tiered.cli.ok("cluster config set delete.topic.grace.ms 0");
     tiered.cli.ok("topic delete t");
-    until("the deleted topic's objects go", || keys("topics").is_empty());
+    tiered.cli.ok("topic undelete t --yes");
+    tiered.cluster.until_in_sync("t", 3);
+    tiered.assert_readable(10..35);
+    tiered.cli.ok("topic delete t --purge");
+    assert_eq!(keys("topics"), Vec::<String>::new());
 }
