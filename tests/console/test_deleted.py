@@ -24,3 +24,13 @@ class Deleted(unittest.TestCase):
         page.confirm("Restore")
         page.see("topic t: up to 1 record(s)", "first")
         self.assertEqual(node.cli("topic", "consume", "t", "-e").strip(), "first")
+
+    def test_the_page_of_a_deleted_topic_leads_to_the_list(self) -> None:
+        node, page = dev(self.addCleanup), shared_browser()
+        node.cli("topic", "produce", "t", stdin="first\n")
+        node.cli("topic", "delete", "t")
+        page.open(node, "topics", "t")
+        page.see("Topic t does not exist", "It was deleted at")
+        page.check("deleted-topic")
+        page.press("deleted topics")
+        page.see("Restorable until")

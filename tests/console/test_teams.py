@@ -104,6 +104,21 @@ class Teams(unittest.TestCase):
         self.assertIn("Partitions", offered)
         self.assert_no_denial("bob")
 
+    def test_only_an_owner_is_offered_to_restore_a_topic(self):
+        for topic in ["shop.old", "bank.old"]:
+            self.node.cli("topic", "produce", topic, stdin="old record\n")
+            self.node.cli("topic", "delete", topic)
+        self.assertNotIn("Restore", self.visit(self.sign_on("vic", "viewers"), "topics", "shop.old"))
+        page = self.sign_on("ada", "shop")
+        page.driver.get("about:blank")
+        self.visit(page, "topics", "Restorable until")
+        self.assertNotIn("bank", page.text())
+        page.press("Restore")
+        page.confirm("Restore")
+        page.see("old record")
+        self.assert_no_denial("vic")
+        self.assert_no_denial("ada")
+
     def test_a_reader_of_the_cluster_is_offered_no_change(self):
         page = self.sign_on("eve", "on-call")
         offered = set()

@@ -1,7 +1,7 @@
 // Small elements. Strings become text nodes and are never parsed as markup.
 
 import { ApiError } from "./api.js";
-import { sentence } from "./format.js";
+import { localTimes, sentence } from "./format.js";
 
 /**
  * @template {keyof HTMLElementTagNameMap} T
@@ -101,7 +101,7 @@ export const remedies = { of: () => null };
 
 /** A message of the command line, with its `commands` as code. @param {string} text */
 export function prose(text, hasControls = true) {
-  return sentence(text).split(/`(thalweg [^`]*)`/).map((part, i) => (i % 2 ? [h("code", "", part), hasControls && remedies.of(part)] : part));
+  return sentence(text).split(/`(thalweg [^`]*)`/).map((part, i) => (i % 2 ? [h("code", "", part), hasControls && remedies.of(part)] : localTimes(part)));
 }
 
 /** @param {string[]} texts */

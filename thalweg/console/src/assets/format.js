@@ -34,9 +34,34 @@ export function span(value) {
   return unit ? `${count(ms / unit[1])} ${unit[0]}` : `${Math.round(ms)} ${ms ? "ms" : "s"}`;
 }
 
-/** Local time to the millisecond. @param {Figure} ms */
-export function time(ms) {
+/** The characters of a time that each precision leaves out. */
+const CUTS = { ms: 0, s: 4, min: 7 };
+const DAY_MS = 86_400_000;
+
+/** Local time. In the hour that occurs twice it has its offset, so that it can be pasted. @param {Figure} ms @param {keyof typeof CUTS} [precision] */
+export function time(ms, precision = "ms") {
   if (ms === null || ms === undefined || ms < 0) return NONE;
-  const local = new Date(Number(ms) - new Date(Number(ms)).getTimezoneOffset() * 60_000);
-  return Number.isNaN(local.getTime()) ? String(ms) : local.toISOString().replace("T", " ").slice(0, -1);
+  const minutes = offsetMinutes(Number(ms));
+  const local = new Date(Number(ms) + minutes * 60_000);
+  if (Number.isNaN(local.getTime())) return String(ms);
+  const text = local.toISOString().replace("T", " ").slice(0, -1 - CUTS[precision]);
+  return localOffsets(local.getTime()).length > 1 ? text + offsetText(minutes) : text;
 }
+
+/** Makes the UTC times in a message local. @param {string} text */
+export const localTimes = (text) => text.replace(/(?<=\b(?:at|since) )\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g, (utc) => time(Date.parse(utc), "s"));
+
+/** The offsets with which the local clocks show this reading: none or two near a change of the clocks. @param {number} wallMs */
+export function localOffsets(wallMs) {
+  const near = new Set([offsetMinutes(wallMs - DAY_MS), offsetMinutes(wallMs + DAY_MS)]);
+  return [...near].filter((minutes) => offsetMinutes(wallMs - minutes * 60_000) === minutes).map(offsetText);
+}
+
+/** @param {number} ms */
+const offsetMinutes = (ms) => -new Date(ms).getTimezoneOffset();
+
+/** @param {number} minutes */
+const offsetText = (minutes) => `${minutes < 0 ? "-" : "+"}${pad(Math.abs(minutes) / 60)}:${pad(Math.abs(minutes) % 60)}`;
+
+/** @param {number} number */
+export const pad = (number) => String(Math.floor(number)).padStart(2, "0");

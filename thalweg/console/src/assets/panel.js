@@ -59,9 +59,9 @@ export class Feed {
 /** @param {string} title @param {Child[]} content */
 export const card = (title, ...content) => h("section", "card", title && h("h2", "", title), content);
 
-/** While the feed's subject does not exist, this takes the place of the page's content and actions. @param {Feed<keyof Routes>} feed @param {string} title */
-export function missing(feed, title) {
-  const element = h("section", { className: "card missing", hidden: true }, empty(title));
+/** While the feed's subject does not exist, this takes the place of the page's content and actions. @param {Feed<keyof Routes>} feed @param {string} title @param {Child} [hint] */
+export function missing(feed, title, hint) {
+  const element = h("section", { className: "card missing", hidden: true }, empty(title, hint));
   feed.listeners.push(() => {
     const hasAppeared = !element.hidden && Boolean(feed.reply);
     element.hidden = !(feed.error instanceof ApiError && feed.error.status === 404);

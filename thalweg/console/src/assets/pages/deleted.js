@@ -1,9 +1,10 @@
 // The deleted topics that can still be restored, and the form that restores one.
 
 import { act } from "../action.js";
-import { address, badge, button, checkbox, field, input } from "../dom.js";
+import { address, badge, button, checkbox, field, h, input } from "../dom.js";
 import { bytes, count, time } from "../format.js";
 import { Feed, panel } from "../panel.js";
+import { Permit } from "../rights.js";
 import { Table, controls, figure, text } from "../table.js";
 
 /** @typedef {Routes["topic/deleted"][0]} Deleted */
@@ -11,7 +12,14 @@ import { Table, controls, figure, text } from "../table.js";
 /** Hidden while there are none. */
 export function deleted() {
   const [table, feed] = [new Table({ filter: "Filter deleted topics", pageSize: 10 }), new Feed("topic/deleted", {}, 15_000)];
-  const minute = (/** @type {Int64 | null | undefined} */ ms) => time(ms).replace(/:\d+\.\d+$/, "");
+  const minute = (/** @type {Int64 | null | undefined} */ ms) => time(ms, "min");
+  /** By name, so that a refresh asks for no rights. @type {Map<string, Permit>} */
+  const permits = new Map();
+  const control = (/** @type {Deleted} */ row) => {
+    const permit = permits.get(row.topic) ?? new Permit({ topic: row.topic });
+    permits.set(row.topic, permit);
+    return permit.only("read", h("span", "", permit.only("delete", button("Restore", () => restore(row)))));
+  };
   const logs = (/** @type {Deleted} */ { partitions, kept_partitions: kept }) =>
     kept < partitions ? badge("warn", `${count(kept)} of ${count(partitions)} found`) : count(partitions);
   const element = panel("Deleted topics", feed, (rows) =>
@@ -23,7 +31,7 @@ export function deleted() {
       text("Partitions", (row) => row.partitions, logs),
       figure("Size", (row) => row.size_bytes, bytes),
       figure("In the bucket", (row) => row.bucket_bytes, bytes),
-      controls((row) => button("Restore", () => restore(row))),
+      controls(control),
     ]),
   );
   const update = () => (element.hidden = !feed.reply?.data.length);

@@ -1,7 +1,8 @@
 // A topic's size, retention, protection and limits in a few words.
 
+import { ApiError, get } from "../api.js";
 import { address, badge, fill, h } from "../dom.js";
-import { NONE, bytes, count, plural, span } from "../format.js";
+import { NONE, bytes, count, plural, span, time } from "../format.js";
 import { Feed, missing } from "../panel.js";
 
 /** The line below a topic's name. It leaves out what the user may not see. @param {string} topic */
@@ -26,7 +27,18 @@ export function glance(topic) {
     fill(element, facts.map((fact) => fact && h("span", "", fact)));
   };
   for (const feed of [details, usage, limits]) feed.listeners.push(update);
-  return [element, missing(details, `Topic ${topic} does not exist`)];
+  return [element, missing(details, `Topic ${topic} does not exist`, deletion(topic, details))];
+}
+
+/** Says so while a missing topic can be restored. @param {string} topic @param {Feed<"topic/describe">} details */
+function deletion(topic, details) {
+  const element = h("span", "");
+  details.listeners.push(async () => {
+    if (!(details.error instanceof ApiError && details.error.status === 404)) return;
+    const found = (await get("topic/deleted").catch(() => undefined))?.data.find((one) => one.topic === topic);
+    fill(element, found && [`It was deleted at ${time(found.deleted_at_ms, "min")}, and is still among the `, h("a", { href: address("topics") }, "deleted topics"), "."]);
+  });
+  return element;
 }
 
 /** @param {Policy | undefined} policy */

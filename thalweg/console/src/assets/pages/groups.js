@@ -3,12 +3,14 @@
 import { act } from "../action.js";
 import { get } from "../api.js";
 import { address, badge, button, checkbox, empty, fault, field, fill, h, heading, input, link, muted, notices, prose, select, stats, toast } from "../dom.js";
-import { NONE, compact, count, plural, rate, sentence, span } from "../format.js";
+import { NONE, compact, count, localTimes, plural, rate, sentence, span } from "../format.js";
 import { Feed, card, missing, panel } from "../panel.js";
 import { plot, timeCeiling } from "../plot.js";
 import { TIME_HINT, resolvedTime, shownOffsets, zoned } from "../position.js";
 import { Permit } from "../rights.js";
 import { Table, controls, figure, offset, text } from "../table.js";
+
+const REBALANCES_MAX = 20;
 
 /** @param {string} [group] */
 export function groups(group) {
@@ -28,7 +30,7 @@ export function groups(group) {
     permit.only("pause", pause),
     permit.only("pause", resume),
   ];
-  const history = new Feed("group/explain", { group, count: "20" });
+  const history = new Feed("group/explain", { group, count: String(REBALANCES_MAX) });
   const columns = h("div", "columns", members(group, feed, permit), rebalances(feed, history));
   return [heading(group, actions, "groups"), missing(feed, `Group ${group} does not exist`), queueProblems(group), diagnosis(feed), lag(group, feed, history), partitions(feed), columns, timeline(history)];
 }
@@ -115,7 +117,7 @@ function list() {
       ...GROUP_COLUMNS,
       figure("Lag in records", (row) => (hasNoLag(row) ? null : row.diagnosis ? row.diagnosis.lag : extra.reply?.data[row.group]?.records)),
       figure("Lag in time", (row) => (hasNoLag(row) ? null : extra.reply?.data[row.group]?.seconds), (seconds) => span(seconds && Number(seconds) * 1_000)),
-      text("Diagnosis", (row) => row.diagnosis?.summary, ({ diagnosis: found }) => (found ? h("span", found.is_problem ? "problem" : "", sentence(found.summary)) : NONE)),
+      text("Diagnosis", (row) => row.diagnosis?.summary, ({ diagnosis: found }) => (found ? h("span", found.is_problem ? "problem" : "", localTimes(sentence(found.summary))) : NONE)),
     ]);
   return [heading("Groups"), queueProblems(), panel("", feed, render, { extra })];
 }
@@ -236,7 +238,8 @@ function rebalances(feed, history) {
   };
   const element = panel("Rebalances", history, (data) => {
     fill(entries, data.rebalances.map(entry));
-    return data.rebalances.length ? entries : empty(`No rebalance in the last ${span(data.journal_age_ms)}`);
+    const limit = data.rebalances.length >= REBALANCES_MAX && h("p", "padded muted", `These are the newest ${REBALANCES_MAX}. A larger --count shows any others.`);
+    return data.rebalances.length ? [entries, limit] : empty(`No rebalance in the last ${span(data.journal_age_ms)}`);
   });
   feed.listeners.push(() => (element.hidden = feed.reply?.data[0].type === "share"));
   return element;

@@ -4,6 +4,7 @@ import { ApiError, post } from "../api.js";
 import { bar, button, checkbox, command, empty, failure, field, fill, h, input, muted, notices, select } from "../dom.js";
 import { bytes, count, plural, span, time } from "../format.js";
 import { card, pageSignal } from "../panel.js";
+import { zonedTime } from "../position.js";
 import { Table } from "../table.js";
 import { download } from "./download.js";
 import { keyPreview, outcome, preview, showRecord } from "./record.js";
@@ -16,13 +17,28 @@ const PAGE_COUNT = 50;
 export function records(topic) {
   const page = pageSignal();
   const tail = button("Live tail", () => search(tail.ariaPressed !== "true"));
-  const save = button("Download", () => form.reportValidity() && download(topic, parameters(), isFiltered(parameters()), hasSchemas));
+  const save = button("Download", () => {
+    const given = form.reportValidity() && read();
+    if (given) download(topic, given, isFiltered(given), hasSchemas);
+  });
   const { form, parameters } = searchForm([tail, save]);
   const [notes, results, status, footer] = [h("div", ""), h("div", "records"), h("div", "pager"), h("div", "")];
   const element = card("", form, notes, results, status, footer);
   const table = new Table({ pageSize: Number.MAX_SAFE_INTEGER });
   let current = new AbortController();
   let hasSchemas = false;
+
+  /** The form's parameters, unless it has a time that is refused. */
+  function read() {
+    try {
+      return parameters();
+    } catch (error) {
+      current.abort();
+      tail.ariaPressed = element.ariaBusy = "false";
+      fill(notes, failure(error));
+      [results, status, footer].forEach((part) => fill(part));
+    }
+  }
 
   /** @param {boolean} isLive */
   function search(isLive) {
@@ -32,8 +48,10 @@ export function records(topic) {
     tail.ariaPressed = String(isLive);
     element.ariaBusy = "false";
     if (wasLive && !isLive) return fill(status, muted("The live tail is stopped"));
+    const given = read();
+    if (!given) return;
     const signal = AbortSignal.any([page, current.signal]);
-    const query = { topic, ...parameters(), ...(isLive && { from: undefined, to: undefined, limit: 100 }) };
+    const query = { topic, ...given, ...(isLive && { from: undefined, to: undefined, limit: 100 }) };
     const isSearch = isFiltered(query);
     /** @type {KafkaRecord[]} */
     let rows = [];
@@ -132,7 +150,11 @@ export function records(topic) {
 
   form.onsubmit = (event) => {
     event.preventDefault();
-    const given = [...new FormData(form)].filter(([, value]) => value).map(([name, value]) => [name, String(value)]);
+    const query = read();
+    if (!query) return;
+    // With their offsets, the times mean the same to a reader in another zone.
+    const times = new Map([["time", query.from], ["until", query.to]]);
+    const given = [...new FormData(form)].filter(([, value]) => value).map(([name, value]) => [name, times.get(name) ?? String(value)]);
     history.replaceState(null, "", `${location.hash.split("?")[0]}?${new URLSearchParams(given)}`);
     tail.ariaPressed = "false";
     search(false);
@@ -185,8 +207,8 @@ function searchForm(tools) {
   const box = (name, properties) => input(name, { ...properties, value: saved.get(name) ?? "" });
   const start = select("start", ["Newest", "Oldest", "Offset", "Time"], saved.get("start"));
   const offset = box("offset", { required: true, pattern: "\\d+", inputMode: "numeric", size: 12 });
-  const at = box("time", { required: true, type: "datetime-local", step: "1" });
-  const until = box("until", { type: "datetime-local", step: "1" });
+  const at = box("time", { required: true, placeholder: "2026-01-31 12:00", size: 24 });
+  const until = box("until", { placeholder: "None", title: "Such as 2026-01-31 12:00", size: 24 });
   const partition = box("partition", { pattern: "\\d+", inputMode: "numeric", placeholder: "All", size: 5 });
   const key = box("key", { placeholder: "Text or integer", size: 14 });
   const contains = box("contains", { type: "search", placeholder: "Text in the key, value or headers" });
@@ -199,8 +221,8 @@ function searchForm(tools) {
   showPlace();
   const filters = [field("End at local time", until), field("Partition", partition), field("Key", key), field("Contains", contains), field("JSON fields of the value", where)];
   const parameters = () => ({
-    from: { Oldest: "earliest", Offset: offset.value, Time: `@${new Date(at.value).getTime()}` }[start.value],
-    to: until.value ? `@${new Date(until.value).getTime()}` : undefined,
+    from: start.value === "Time" ? zonedTime(at.value) : { Oldest: "earliest", Offset: offset.value }[start.value],
+    to: until.value.trim() ? zonedTime(until.value) : undefined,
     partition: partition.value || undefined,
     key: key.value || undefined,
     contains: (!regex.querySelector(":checked") && contains.value) || undefined,

@@ -155,7 +155,7 @@ function retention(topic) {
       offset("End offset", (row) => row.next_offset),
       figure("Size", (row) => row.size_bytes, bytes),
       text("Kept by", (row) => row.rule, (row) => (row.is_held ? h("span", "chip plain", row.rule) : released(row))),
-      figure("Until", (row) => row.until_ms, (ms) => time(ms).replace(/:\d+\.\d+$/, "")),
+      figure("Until", (row) => row.until_ms, (ms) => time(ms, "min")),
       text("Reason", (row) => sentence(row.why) + (row.is_active ? " (active segment)" : "")),
     ]),
     titled("Groups that retention waits for", holds.show(data.flatMap((partition) => partition.groups ?? []), [
@@ -163,7 +163,7 @@ function retention(topic) {
       text("Partition", (row) => row.partition),
       text("Offset", (row) => String(row.offset ?? (row.is_known ? "None" : "Unknown"))),
       figure("Unread", (row) => row.unread_bytes, bytes),
-      figure("Holds since", (row) => row.held_since_ms, (ms) => time(ms).replace(/\.\d+$/, "")),
+      figure("Holds since", (row) => row.held_since_ms, (ms) => time(ms, "s")),
       text("Lost", (row) => count(row.lost_count) + (row.lost_to ? ` to ${row.lost_to}` : "")),
     ])),
     titled("Compaction", cleaners.show(data.flatMap((partition) => partition.compaction), [
