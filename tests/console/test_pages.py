@@ -132,7 +132,8 @@ class Pages(unittest.TestCase):
         self.node.cli("topic", "create", "jobs", "-p2", "-r3")
         self.node.cli("topic", "produce", "jobs", "-p0", stdin="x\n" * 1_234)
         commit(self.node, group, "jobs", [200, 2**53 + 1])
-        member = Consumer({"bootstrap.servers": self.node.kafka, "group.id": group, "client.id": MARKUP, "enable.auto.commit": False})
+        config = {"bootstrap.servers": self.node.kafka, "group.id": group, "client.id": MARKUP, "enable.auto.commit": False}
+        member = Consumer(config | {"max.poll.interval.ms": 3_600_000})
         self.addCleanup(member.close)
         member.subscribe(["jobs"])
         until(lambda: member.poll(0.1))
@@ -215,7 +216,7 @@ class Pages(unittest.TestCase):
     def test_6_an_open_transaction_shows_its_partitions_and_records_show_its_outcome(self):
         page = self.browser
         self.node.cli("topic", "create", "ledger", "-p1", "-r3")
-        producer = Producer({"bootstrap.servers": self.node.kafka, "transactional.id": MARKUP})
+        producer = Producer({"bootstrap.servers": self.node.kafka, "transactional.id": MARKUP, "transaction.timeout.ms": 900_000})
         producer.init_transactions()
         producer.begin_transaction()
         producer.produce("ledger", "x")
@@ -330,6 +331,7 @@ class Pages(unittest.TestCase):
         page.confirm("Apply")
         page.see("Plan in progress", "Moving")
         page.check("progress")
+        self.assertEqual(node.api("rebalance/cancel", {"dry_run": True})["data"]["plan"], node.api("rebalance/status")["data"]["plan"])
         page.press("Cancel plan")
         page.confirm("Cancel the moves")
         page.see("The plan has ended")

@@ -136,6 +136,39 @@ class Previews(unittest.TestCase):
             page.confirm("Close")
             self.assertEqual(node.cli("topic", "describe", "again"), before)
 
+    def test_a_reset_that_was_previewed_after_a_topic_was_created_again_is_applied(self):
+        page, node = self.page, self.node
+        for count in [2, 3]:
+            node.cli("topic", "delete", "anew", "--if-exists")
+            self.create("anew", records=[{}] * count)
+            commit(node, "anew", "anew", [0])
+            if count == 2:
+                page.open(node, "groups", "anew")
+            page.press("Reset offsets")
+            page.type(to="latest")
+            page.see(f"skips {count}", within="dialog")
+            page.confirm("Reset")
+            self.assertEqual(self.offset("anew"), count)
+
+    def test_no_name_hides_the_loss_in_a_preview(self):
+        self.create("try--dry-run", records=[{}] * 2)
+        self.page.open(self.node, "topics", "try--dry-run")
+        self.page.press("Delete topic")
+        self.page.see("up to 2 record(s)", within="dialog")
+
+    def test_a_change_with_many_notes_counts_those_that_it_leaves_out(self):
+        page, node = self.page, self.node
+        node.cli("topic", "create", "cut", "-p8")
+        for partition in range(8):
+            node.cli("topic", "produce", "cut", f"-p{partition}", stdin="x\ny\n")
+        commit(node, "cut", "cut", [0] * 8)
+        node.cli(*"group seek cut --to latest".split())
+        node.cli(*"topic trim cut --to 1".split())
+        page.open(node, "groups", "cut")
+        page.press("Undo reset")
+        page.confirm("Undo")
+        page.see("5 more notes", "--undo", within=".toasts")
+
     def test_a_preview_counts_what_a_policy_or_a_size_deletes(self):
         page, node = self.page, self.node
         self.create("table", "cleanup.policy=compact", "retention.ms=1", records=[{"key": str(key)} for key in range(500)])

@@ -83,6 +83,24 @@ class States(unittest.TestCase):
         page.confirm("Reset")
         self.assertEqual(node.api("group/describe", group=group)["data"][0]["partitions"][0]["committed_offset"], 0)
 
+    def test_a_remedy_changes_a_setting_of_the_cluster(self):
+        page, key = self.page, "slow.broker.exclusion.enable"
+        page.open(self.node, "brokers")
+        page.see("Configuration")
+        message = f"run `thalweg cluster config set {key} false -b {self.node.kafka}`"
+        page.run("import('./assets/dom.js').then(({ notices }) => document.querySelector('main').append(...notices([arguments[0]])))", message)
+        self.follow("Change the setting")
+        page.confirm("Change")
+        self.assertEqual(self.node.cli("cluster", "config", "get", key).strip(), "false")
+
+    def test_a_list_of_rebalances_says_where_it_ends(self):
+        self.node.cli("topic", "produce", "often", stdin="x\n" * 30)
+        for _ in range(21):
+            self.node.cli(*"topic consume often -G restless -o beginning -c 1".split())
+        self.page.open(self.node, "groups", "restless")
+        self.page.see("These are the newest 20")
+        self.page.check("many-rebalances")
+
     def test_the_page_of_something_missing_offers_no_action(self):
         page = self.page
         offered = "return [...document.querySelectorAll('main button, .tabs a')].filter(e => e.checkVisibility()).length"

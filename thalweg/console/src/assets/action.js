@@ -59,7 +59,7 @@ export function act(route, { title, verb, content, parameters, topic, isDestruct
       const reply = await post(route, { ...values, password: undefined, dry_run: true });
       if (turn !== newest) return;
       [shown, isPreviewed] = [reply.data, true];
-      fill(outcome, notices([...spaceWarnings(form), ...reply.notes.filter((note) => !note.includes("--dry-run"))]), preview?.(reply.data, reply.notes));
+      fill(outcome, notices([...spaceWarnings(form), ...reply.notes.filter((note) => !note.endsWith(": --dry-run"))]), preview?.(reply.data, reply.notes));
       fill(equivalent, hasCommand(values) && command(reply.command));
       confirm.disabled = false;
     } catch (error) {
@@ -81,7 +81,7 @@ export function act(route, { title, verb, content, parameters, topic, isDestruct
   const change = async () => {
     const reply = await post(route, read(shown));
     element.close();
-    reply.notes.slice(0, 5).forEach(toast);
+    abridged(reply.notes).forEach(toast);
     done?.(reply.data);
   };
   form.onsubmit = async (event) => {
@@ -103,6 +103,9 @@ export function act(route, { title, verb, content, parameters, topic, isDestruct
   confirm.disabled = true;
   dryRun();
 }
+
+/** Keeps the last note, which says how to undo the change. @param {string[]} notes */
+const abridged = (notes) => (notes.length > 6 ? [...notes.slice(0, 4), `${notes.length - 5} more notes are not shown`, ...notes.slice(-1)] : notes);
 
 /** For the names that may contain spaces, where one at an end is invisible and makes another name. @param {HTMLFormElement} form */
 function spaceWarnings(form) {

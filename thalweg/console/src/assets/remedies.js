@@ -46,6 +46,10 @@ const REMEDIES = {
   "broker list": { operandCount: 0, control: () => may("describe") && show("the brokers", address("brokers")) },
   "rebalance cancel": { operandCount: 0, control: () => may("move") && opener("Cancel plan", () => cancel()) },
   "rebalance plan": { operandCount: 0, control: () => may("describe") && show("a plan", address("rebalance")) },
+  "cluster config": {
+    operandCount: 3,
+    control: ([verb, key, value]) => verb === "set" && may("alter_configs") && opener("Change the setting", () => configure(key, value)),
+  },
   "cluster health": { operandCount: 0, control: () => may("describe") && show("the overview", address("")) },
   "link list": { operandCount: 0, control: () => may("describe") && show("the links", address("links")) },
   "link status": { operandCount: 1, control: ([name]) => may("describe") && show("the link", address("links", name)) },
@@ -111,4 +115,9 @@ function alter(topic, { "--set": set, "--unset": unset, "--append": append }) {
     content: null,
     parameters: () => ({ topic, set, unset, append }),
   });
+}
+
+/** @param {string} key @param {string} value */
+function configure(key, value) {
+  act("cluster/config/set", { title: `Change ${key}?`, verb: "Change", isDestructive: affectsRecords(key), content: null, parameters: () => ({ set: `${key}=${value}` }) });
 }

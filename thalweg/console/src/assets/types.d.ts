@@ -152,7 +152,7 @@ interface Routes {
   };
   "rebalance/apply": null;
   "rebalance/status": { plan: Int64 | null; age_ms: number; moves: number; done: number; bytes: number; copied_bytes: number; steps: Step[] };
-  "rebalance/cancel": null;
+  "rebalance/cancel": { plan: Int64 };
   "broker/drain": null;
   "broker/undrain": null;
   "link/list": Link[];

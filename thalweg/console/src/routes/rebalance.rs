@@ -49,17 +49,17 @@ pub(super) async fn status(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) async fn cancel(call: &mut Call) -> Result<Reply> {
-    let (id, mut notes) = (call.parameters.parsed::<u64>("plan")?, Notes::new());
+    let (id, mut notes, mut data) = (call.parameters.parsed::<u64>("plan")?, Notes::new(), Value::Null);
     if call.parameters.finish_with_dry_run()? {
         let report = call.admin().placement().await?;
-        if !report.plan.as_ref().is_some_and(|plan| id.is_none_or(|id| id == plan.id)) {
+        let Some(plan) = report.plan.as_ref().filter(|plan| id.is_none_or(|id| id == plan.id)) else {
             return Err(Failure::failed("the plan is not under way").into());
-        }
-        notes = rebalance::restart_warnings(&report);
+        };
+        (data, notes) = (json!({ "plan": plan.id }), rebalance::restart_warnings(&report));
     } else {
         rebalance::cancel(&call.admin(), id, &mut notes).await?;
     }
-    Ok(call.command("rebalance/cancel", None).reply(Value::Null, notes))
+    Ok(call.command("rebalance/cancel", None).reply(data, notes))
 }
 
 fn goal(name: &str) -> Result<Goal> {

@@ -139,10 +139,10 @@ function apply(reply, started) {
   });
 }
 
-/** @param {Int64 | null} [id] by default, whichever plan runs */
+/** @param {Int64 | null} [id] by default, the plan that runs when the dialog opens */
 export function cancel(id) {
   const content = h("p", "", "Finished moves stay. The others are rolled back, and their partial copies are deleted.");
-  act("rebalance/cancel", { title: "Cancel the plan?", verb: "Cancel the moves", isDestructive: true, content, parameters: () => ({ plan: id?.toString() }) });
+  act("rebalance/cancel", { title: "Cancel the plan?", verb: "Cancel the moves", isDestructive: true, content, parameters: (_, shown) => ({ plan: (id ?? shown?.plan)?.toString() }) });
 }
 
 /** @param {number} broker */
