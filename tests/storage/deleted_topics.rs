@@ -162,6 +162,24 @@ fn a_purge_follows_a_topic_to_its_new_name_and_compaction_names_a_predecessor() 
     assert_eq!(holders(&[logs]), Vec::<PathBuf>::new());
 }
 
+/// Method: the test plays a drain that copies the deleted topic's log, and then discards that copy.
+#[test]
+fn a_purge_waits_for_the_partial_copy_of_a_kept_log() {
+    let node = Node::start(&[]);
+    let (cli, logs) = (Cli::at(node.addr()), node.data_dir().join("logs"));
+    cli.ok(&format!("topic produce t --value {SECRET}"));
+    let name = format!("kept-0.{}-future", topic_id(&mut node.conn(), "t").simple());
+    fs::create_dir(logs.join(&name)).unwrap();
+    fs::write(logs.join(&name).join("00000000000000000000.log"), SECRET).unwrap();
+    cli.ok("topic delete t");
+
+    let ran = cli.run_until("topic delete t --purge --timeout 2s", |ran| ran.code == 0 || ran.err.contains(&name));
+    assert_eq!(ran.code, 1, "{ran:?}");
+    fs::rename(logs.join(&name), logs.join(name.replace("-future", "-delete"))).unwrap();
+    cli.ok("topic delete t --purge");
+    assert_eq!(holders(&[logs]), Vec::<PathBuf>::new());
+}
+
 #[test]
 fn a_purge_names_a_link_at_both_ends() {
     let pair = Pair::start();

@@ -117,6 +117,35 @@ fn rebalance_apply_follows_the_log_dirs_of_a_reassignment() {
     assert!(apply(&[1, 2], &[&dirs[0][0], &dirs[1][0]]).err.contains("moves nothing"));
 }
 
+#[test]
+fn a_deleted_topic_that_is_being_drained_survives_a_kill_and_is_purged_with_its_partial_copy() {
+    let (mut cluster, dirs) = with_two_dirs(1);
+    let cli = cluster.cli();
+    cli.ok(&format!("cluster config set {THROTTLE} 1000"));
+    cli.ok("topic create t -p 1");
+    let written = Vec::from_iter((0..20).map(large));
+    written.iter().for_each(|value| _ = append(&mut cluster.conn(), "t", Batch::values(&[value]).encode()));
+    let drain = format!("broker drain 1 --no-wait --log-dir {}", places(&cluster, 0, "t")[0].0.display());
+    let folders = || dirs[0].iter().flat_map(|dir| names(dir)).filter(|name| name.contains("-0"));
+    let until_copying =
+        || until("the copy", || folders().any(|name| name.starts_with("kept-0") && name.ends_with("-future")));
+
+    cli.ok("topic delete t");
+    cli.ok(&drain);
+    until_copying();
+    cluster.kill(0);
+    cluster.restart(0);
+    cli.ok_when_answered("topic undelete t --yes");
+    cluster.until_led("t");
+    assert!(read_from(&mut cluster.conn(), "t", 0) == written);
+
+    until("the copy is discarded", || !folders().any(|name| name.starts_with("kept-0")));
+    cli.ok("topic delete t");
+    until_copying();
+    cli.ok("topic delete t --purge");
+    assert_eq!(Vec::from_iter(folders()), Vec::<String>::new());
+}
+
 /// Method: the directory is that of the first start, and each partition has one replica.
 #[test]
 fn a_drain_outlasts_kills_names_what_it_leaves_and_lets_the_directory_retire() {

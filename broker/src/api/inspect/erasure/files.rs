@@ -1,6 +1,7 @@
 //! Erases from this broker's log directories and their journals.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -98,7 +99,20 @@ impl Erasure {
         dir: &LogDir,
         ids: &BTreeMap<TopicId, String>,
     ) -> Result<(), Box<dyn std::error::Error>> {
-        let logs = dirs.logs_named(dir, &self.topics, ids)?;
+        // Only a pass that unlinks nothing is proof. Else: 1. a pass lists a kept log; 2. the broker renames it for its
+        // deletion; 3. the pass finds nothing to unlink under the old name.
+        let count = self.erased.left.len();
+        while self.unlink_in(dirs, dir, ids)? {
+            self.erased.left.truncate(count);
+        }
+        dirs.unlink_nameless(dir)?;
+        dirs.disk().sync_dir(dir.path())?;
+        Ok(dir.clear_journal()?)
+    }
+
+    /// One pass over the directory. Returns whether it has found a log to unlink.
+    fn unlink_in(&mut self, dirs: &LogDirs, dir: &LogDir, ids: &BTreeMap<TopicId, String>) -> io::Result<bool> {
+        let (logs, mut has_unlinked) = (dirs.logs_named(dir, &self.topics, ids)?, false);
         // After the listing, so that it has every topic whose log was found.
         let image = self.manager.next_image().clone();
         for log in logs {
@@ -111,6 +125,7 @@ impl Erasure {
                 }
                 Treatment::Unlink => {
                     dirs.unlink_log(&log.path)?;
+                    has_unlinked = true;
                     info!(%path, "log erased on request");
                     self.erased.known.extend(Some(log.topic.clone()).filter(|name| !self.erased.known.contains(name)));
                     continue;
@@ -125,8 +140,7 @@ impl Erasure {
             };
             self.erased.left.push(remainder);
         }
-        dirs.disk().sync_dir(dir.path())?;
-        Ok(dir.clear_journal()?)
+        Ok(has_unlinked)
     }
 }
 

@@ -39,7 +39,12 @@ impl LogDirs {
         topics: &BTreeSet<String>,
         ids: &BTreeMap<TopicId, String>,
     ) -> io::Result<Vec<NamedLog>> {
-        let mut found = Vec::new();
+        // The copy of a kept log has the topic's id in its name, but not the topic's name.
+        let copies = dir.futures().map_err(io::Error::other)?.into_iter().filter_map(|(id, _, path)| {
+            let topic = ids.get(&id)?.clone();
+            Some(NamedLog { topic, path, topic_id: Some(id), state: LogState::InUse, is_shortened: false })
+        });
+        let mut found = Vec::from_iter(copies);
         // Not by `is_dir`: a partition's directory may be a symbolic link.
         for entry in self.disk.list(dir.path())? {
             let Some((tp, state)) = parse(&entry.name) else { continue };
@@ -60,6 +65,17 @@ impl LogDirs {
             }
         }
         Ok(found)
+    }
+
+    /// Removes the directories that wait for their removal and name no topic id, such as discarded partial copies.
+    pub(crate) fn unlink_nameless(&self, dir: &LogDir) -> io::Result<()> {
+        for entry in self.disk.list(dir.path())? {
+            let path = dir.path().join(&entry.name);
+            if matches!(parse(&entry.name), Some((_, LogState::Deleted))) && dir.topic_id_in(&path)?.is_none() {
+                self.unlink_log(&path)?;
+            }
+        }
+        Ok(())
     }
 
     /// Removes a directory that is not in use. The removal of a file is durable once its parent is synced.
