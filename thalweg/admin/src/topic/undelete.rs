@@ -136,9 +136,20 @@ impl Undelete {
     }
 
     /// # Errors
-    /// The cluster refuses it now.
+    /// The cluster refuses it now, or does not say whether it has restored the topic.
     pub async fn apply(&mut self, admin: &Admin) -> Result<Notes, Failure> {
-        self.outcome = thalweg_calls::undelete(admin, &UndeleteOrder { dry_run: false, ..self.order.clone() }).await?;
+        match thalweg_calls::undelete(admin, &UndeleteOrder { dry_run: false, ..self.order.clone() }).await {
+            Ok(outcome) => self.outcome = outcome,
+            Err(error) if error.is_outcome_unknown() => {
+                let name = &self.order.name;
+                let doubt = format!(
+                    "topic {name} may or may not have been restored; repeat the command if `thalweg topic list --deleted` \
+                     still shows it"
+                );
+                return Err(Failure::from(error).at(&doubt));
+            }
+            Err(error) => return Err(error.into()),
+        }
         let mut notes = vec![format!("restored topic {}: {}", self.order.name, self.extent())];
         notes.extend(self.gaps());
         if let Some(id) = &self.order.replaced_id {
@@ -203,14 +214,17 @@ fn gap(index: usize, partition: &UndeletedPartition) -> String {
     let UndeletedPartition { log_end_offset: end, known_end_offset: known, .. } = *partition;
     let loss = if known > end {
         format!("lacks the offsets {end} to {}, and perhaps later ones", known - 1)
-    } else if partition.holders.is_empty() {
+    } else if partition.holders.is_empty() && partition.absent_brokers.is_empty() {
         format!("has no log left, as after a full or replaced disk, and lacks any offsets from {end} on")
     } else {
         format!("may lack the offsets from {end} on")
     };
     match partition.absent_brokers.as_slice() {
         [] => format!("Partition {index} {loss}."),
-        ids => format!("Partition {index} {loss}; broker {} may have them, so start it first.", list(ids)),
+        ids => format!(
+            "Partition {index} {loss}; broker {} may have them, and is down or busy. Start it, or try again.",
+            list(ids)
+        ),
     }
 }
 
