@@ -150,6 +150,19 @@ class Previews(unittest.TestCase):
             page.confirm("Reset")
             self.assertEqual(self.offset("anew"), count)
 
+    def test_a_reset_does_not_create_a_deleted_group_again(self):
+        page, node = self.page, self.node
+        self.create("left", records=[{}] * 2)
+        commit(node, "dropped", "left", [1])
+        page.open(node, "groups", "dropped")
+        page.press("Reset offsets")
+        page.see("rereads 1", within="dialog")
+        node.cli("group", "delete", "dropped")
+        page.press("Reset")
+        page.see("dropped", within="dialog [role=alert]")
+        page.confirm("Close")
+        self.assertNotIn("dropped", node.cli("group", "list"))
+
     def test_no_name_hides_the_loss_in_a_preview(self):
         self.create("try--dry-run", records=[{}] * 2)
         self.page.open(self.node, "topics", "try--dry-run")

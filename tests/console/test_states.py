@@ -104,9 +104,9 @@ class States(unittest.TestCase):
     def test_the_page_of_something_missing_offers_no_action(self):
         page = self.page
         offered = "return [...document.querySelectorAll('main button, .tabs a')].filter(e => e.checkVisibility()).length"
-        for section, text in {"groups": "Group absent does not exist", "topics": "Topic absent does not exist"}.items():
-            page.open(self.node, section, "absent")
-            page.see(text)
+        for section, name in [("groups", "absent"), ("topics", "no <b>name</b>"), ("topics", "absent")]:
+            page.open(self.node, section, name)
+            page.see(f"{section[:-1].title()} {name} does not exist")
             page.check(f"missing-{section}")
             self.assertEqual(page.run(offered), 0)
         self.node.cli("topic", "produce", "absent", stdin="appeared\n")

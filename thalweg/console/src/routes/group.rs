@@ -132,6 +132,10 @@ pub(super) async fn seek(call: &mut Call) -> Result<Reply> {
     let moves = match shown::offsets(client, offsets).await? {
         shown if undo => undo_reset(call, request, shown, &mut notes).await?,
         Some(shown) => {
+            // With topics, a reset would create a group that was deleted after the preview.
+            if request.topics.is_empty() {
+                call.admin().group_details(&request.group).await?;
+            }
             (request.to, request.topics) = (Position::By(0), selections_of(&shown));
             request.run_from(Some(&shown), client, &commands, &mut notes).await?
         }

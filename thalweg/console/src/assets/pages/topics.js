@@ -4,7 +4,7 @@ import { act, lines, typedName } from "../action.js";
 import { get } from "../api.js";
 import { address, badge, button, checkbox, empty, field, fill, h, heading, input, link, muted, prose, stats } from "../dom.js";
 import { NONE, bytes, count, plural, rate, sentence, span, time } from "../format.js";
-import { Feed, pageSignal, panel } from "../panel.js";
+import { Feed, card, pageSignal, panel } from "../panel.js";
 import { Permit, may } from "../rights.js";
 import { affectsRecords, change, settings } from "../settings.js";
 import { Table, figure, offset, text, titled } from "../table.js";
@@ -25,6 +25,7 @@ const TAB_NEEDS = { records: "read", clients: "clients", configuration: "describ
 /** @param {string} [topic] @param {string} [tab] by default, the first that the user may see */
 export function topics(topic, tab) {
   if (!topic) return list();
+  if (!/^[\w.-]{1,249}$/.test(topic)) return [heading(topic, null, "topics"), card("", empty(`Topic ${topic} does not exist`, "A topic cannot have this name."))];
   const [permit, page] = [new Permit({ topic }), pageSignal()];
   const tabs = h("nav", { className: "tabs", ariaLabel: "Topic" });
   const open = (/** @type {string} */ chosen) => {
