@@ -15,7 +15,7 @@ PROTOCOLS = ["classic", "consumer"]
 # By condition, a part of its summary.
 PROBLEMS = {
     "stuck": "at offset 1 of {group}-0, read by app from 127.0.0.1",
-    "not_committing": "app from 127.0.0.1 has no offset in {group}-0",
+    "not_committing": "app from 127.0.0.1 is still at offset 0 in {group}-0",
     "falling_behind": "retention overtakes it in about",
     "hot_partition": "behind on hot partition {group}-0",
     "waiting_for_member": "waiting for blocker from 127.0.0.1",
