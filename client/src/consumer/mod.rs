@@ -190,8 +190,7 @@ impl Consumer {
     /// # Errors
     /// The partition is not assigned.
     pub fn pause(&mut self, tp: &TopicPartition) -> Result<()> {
-        self.assigned(tp)?.is_paused = true;
-        Ok(())
+        self.positions.pause(tp).ok_or_else(|| not_assigned(tp))
     }
 
     /// # Errors
@@ -202,10 +201,7 @@ impl Consumer {
     }
 
     fn assigned(&mut self, tp: &TopicPartition) -> Result<&mut Partition> {
-        self.positions.edit().get_mut(tp).ok_or_else(|| {
-            let what = format!("{tp} is not assigned to this consumer");
-            invalid_use(&what, "assign it first, or wait for the group to do so")
-        })
+        self.positions.edit().get_mut(tp).ok_or_else(|| not_assigned(tp))
     }
 
     fn check_start(&self, start: StartAt) -> Result<()> {
@@ -246,6 +242,10 @@ pub(crate) fn topic_name(topic: &str) -> Result<TopicName> {
         subject: format!("topic \"{}\"", topic.escape_debug()),
         detail: Some(error.to_string()),
     })
+}
+
+fn not_assigned(tp: &TopicPartition) -> ClientError {
+    invalid_use(&format!("{tp} is not assigned to this consumer"), "assign it first, or wait for the group to do so")
 }
 
 fn invalid_use(what: &str, remedy: &str) -> ClientError {

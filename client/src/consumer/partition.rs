@@ -152,7 +152,7 @@ impl Partition {
         self.is_paused || self.is_unsubscribed
     }
 
-    fn has_buffered(&self) -> bool {
+    pub(super) fn has_buffered(&self) -> bool {
         matches!(&self.state, State::At { position, fetched } if *position < fetched.end)
     }
 

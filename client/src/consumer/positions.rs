@@ -112,6 +112,17 @@ impl Positions {
         self.ready.retain(|buffered| !gone.contains(&buffered.set.tp));
     }
 
+    /// `None` if the partition is not assigned. A plan visits every partition, and a reader with an end pauses each of them, so only
+    /// buffered records ask for a new one.
+    pub(super) fn pause(&mut self, tp: &TopicPartition) -> Option<()> {
+        self.settle();
+        let partition = self.partitions.get_mut(tp)?;
+        partition.is_paused = true;
+        let is_being_read = self.ready.front().is_some_and(|buffered| buffered.set.tp == *tp);
+        self.is_planned &= !partition.has_buffered() && !is_being_read;
+        Some(())
+    }
+
     /// The next record for the application; `None` until it is known.
     pub(super) fn offset(&self, tp: &TopicPartition) -> Option<Offset> {
         let partition = self.partitions.get(tp)?;
@@ -290,4 +301,20 @@ fn if_current<'a>(
     position_version: PositionVersion,
 ) -> Option<&'a mut Partition> {
     partitions.get_mut(tp).filter(|partition| partition.position_version == position_version)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::consumer::topic_partition;
+
+    #[test]
+    fn a_pause_without_buffered_records_keeps_the_plan() {
+        let mut positions = Positions::new(OffsetReset::Earliest, Activity::default());
+        let [assigned, other] = [0, 1].map(|index| topic_partition("t", index).unwrap());
+        positions.add(&assigned, StartAt::Offset(Offset(5)), None);
+        positions.plan(MonoTime::ZERO);
+        assert_eq!([positions.pause(&assigned), positions.pause(&other)], [Some(()), None]);
+        assert!(positions.is_planned && positions.partitions()[&assigned].is_paused);
+    }
 }

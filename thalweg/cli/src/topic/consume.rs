@@ -207,6 +207,7 @@ impl Consume {
             bounds,
             absence: Absence::default(),
             held: BTreeSet::new(),
+            last_unread: Vec::new(),
         };
         let view = Arc::new(view);
         let printing = Printing::open(Arc::clone(&view), is_member, self.count.unwrap_or(u64::MAX))?;

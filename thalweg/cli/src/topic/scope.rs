@@ -28,6 +28,8 @@ pub(super) struct Scope<'a> {
     pub(super) absence: Absence,
     /// Paused until a merge has taken more of their records.
     pub(super) held: BTreeSet<TopicPartition>,
+    /// From the last complete check for the end. One of them usually settles the next check.
+    pub(super) last_unread: Vec<TopicPartition>,
 }
 
 impl Scope<'_> {
@@ -138,11 +140,19 @@ impl Scope<'_> {
     }
 
     /// Whether each partition that is read has come to where it ended when we began.
-    pub(super) fn is_at_end(&self, consumer: &Consumer) -> bool {
+    pub(super) fn is_at_end(&mut self, consumer: &Consumer) -> bool {
+        if !self.bounds.has_end() {
+            return false;
+        }
+        while let Some(tp) = self.last_unread.last() {
+            if consumer.position(tp).is_some() && !self.has_polled_all(consumer, tp) {
+                return false;
+            }
+            self.last_unread.pop();
+        }
+        self.last_unread = self.unread(consumer).collect();
         // A group member may have nothing for a while: others are still reading.
-        self.bounds.has_end()
-            && self.unread(consumer).next().is_none()
-            && (!consumer.assignment().is_empty() || self.topics.is_empty())
+        self.last_unread.is_empty() && (!consumer.assignment().is_empty() || self.topics.is_empty())
     }
 
     /// This command's partitions that have not come to their end.
