@@ -38,7 +38,9 @@ impl Merge {
 
     /// `None` while a partition without a line is not finished. Take one line, and then call [`Merge::reorder`].
     pub(super) fn earliest(&mut self, is_finished: impl Fn(&TopicPartition) -> bool) -> Option<&mut Selection> {
-        self.awaited.retain(|index| !is_finished(&self.queues[*index].0));
+        while self.awaited.last().is_some_and(|index| is_finished(&self.queues[*index].0)) {
+            self.awaited.pop_last();
+        }
         let Reverse((_, index)) = self.heads.peek().filter(|_| self.awaited.is_empty())?;
         self.queues[*index].1.front_mut()
     }
