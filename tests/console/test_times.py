@@ -79,6 +79,10 @@ class Times(unittest.TestCase):
             page.see("since 2")
             self.assertNotRegex(page.text(), r"\dZ")
 
+        page.press("Reset offsets")
+        page.type(to="2999-01-01 12:00")
+        page.see("in the future is beyond the end", within="dialog")
+
         node.cli("topic", "delete", "gone")
         deleted_at = datetime.fromtimestamp(node.api("topic/deleted")["data"][0]["deleted_at_ms"] // 1000, ZoneInfo(ZONE))
         page.open(node, "topics")

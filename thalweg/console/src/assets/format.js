@@ -48,8 +48,9 @@ export function time(ms, precision = "ms") {
   return localOffsets(local.getTime()).length > 1 ? text + offsetText(minutes) : text;
 }
 
-/** Makes the UTC times in a message local. @param {string} text */
-export const localTimes = (text) => text.replace(/(?<=\b(?:at|since) )\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g, (utc) => time(Date.parse(utc), "s"));
+/** Makes the UTC times in a message local, and drops the hint that is meant for a terminal. @param {string} text */
+export const localTimes = (text) =>
+  text.replace(" (the command line's times are UTC)", "").replace(/(?<=\b(?:at|since) )\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g, (utc) => time(Date.parse(utc), "s"));
 
 /** The offsets with which the local clocks show this reading: none or two near a change of the clocks. @param {number} wallMs */
 export function localOffsets(wallMs) {
