@@ -41,7 +41,10 @@ fn every_metric_that_is_named_anywhere_is_on_the_page() {
     cli.ok("group seek overtaken -t trimmed --to 0");
     cli.ok("topic trim trimmed:0 --to 1");
     cli.ok("group alter new --set offsets.policy=kafka");
-    let _member_without_offset = cli.start("topic consume trimmed -G new -o end");
+    let properties = node.data_dir().join("no-commits.properties");
+    fs::write(&properties, "enable.auto.commit=false\n").unwrap();
+    let _member_without_offset =
+        cli.start(&format!("topic consume trimmed -G new -o end --command-config {}", properties.display()));
     cli.ok("topic consume trimmed -G waiting -c 1");
     cli.ok("group pause waiting");
     cli.ok("limit set team --prefix slow --partitions 9 --bytes 1GiB");
