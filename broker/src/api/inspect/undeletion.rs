@@ -193,7 +193,7 @@ async fn ask(services: &Services, broker: NodeId, subject: &str) -> Result<KeptL
     }
 }
 
-async fn has_set_aside(services: &Services, index: u64, wait: Duration) -> bool {
+pub(super) async fn has_set_aside(services: &Services, index: u64, wait: Duration) -> bool {
     let mut cleared = services.cleared.subscribe();
     timeout(wait, async { cleared.wait_for(|cleared| *cleared >= index).await.is_ok() }).await.unwrap_or(false)
 }

@@ -8,11 +8,11 @@ use std::time::Duration;
 use thalweg_inspect::erasure::{Erased, Remainder};
 use thalweg_model::{NodeId, TopicId};
 use thalweg_storage::LogDir;
-use tokio::time::timeout;
 use tracing::info;
 
 use super::{left, pending};
 use crate::api::inspect::health::on_disks;
+use crate::api::inspect::undeletion::has_set_aside;
 use crate::api::services::Services;
 use crate::machine::image::Image;
 use crate::partition::disk::log_dirs::LogDirs;
@@ -40,9 +40,10 @@ enum Treatment {
 
 pub(super) async fn erase(services: &Services, topics: BTreeSet<String>, target: Target, erased: &mut Erased) {
     let (node, index) = (services.node_id(), services.next_image().index);
-    // Logs are closed and renamed in the background. Any that are late are found below.
-    let mut cleared = services.cleared.subscribe();
-    let _ = timeout(CLOSING_TIME_MAX, async { cleared.wait_for(|cleared| *cleared >= index).await.is_ok() }).await;
+    // Logs are closed and renamed in the background, and a listing can miss a directory that is renamed meanwhile.
+    if !has_set_aside(services, index, CLOSING_TIME_MAX).await {
+        erased.left.push(pending(None, format!("broker {node} is still closing the logs of deleted topics")));
+    }
 
     let manager = services.replica_manager();
     let work = move |dirs: &LogDirs| {
