@@ -93,6 +93,12 @@ class States(unittest.TestCase):
         page.confirm("Change")
         self.assertEqual(self.node.cli("cluster", "config", "get", key).strip(), "false")
 
+    def test_a_backlog_without_a_known_trend_is_not_catching_up(self):
+        self.page.open(self.node, "groups")
+        found = {"summary": "catching up: 500 record(s) behind in t-0"}
+        shown = self.page.run("return import('./assets/pages/groups.js').then(({ summaryOf }) => summaryOf(arguments[0]))", found)
+        self.assertEqual(shown, "500 record(s) behind in t-0")
+
     def test_a_list_of_rebalances_says_where_it_ends(self):
         self.node.cli("topic", "produce", "often", stdin="x\n" * 30)
         for _ in range(21):

@@ -43,10 +43,13 @@ function diagnosis(feed) {
   feed.listeners.push(() => {
     const found = feed.reply?.data[0].diagnosis;
     element.hidden = !found;
-    if (found) fill(body, fault(tone(found), { problem: sentence(found.summary), remedy: found.remedy ?? "" }));
+    if (found) fill(body, fault(tone(found), { problem: summaryOf(found), remedy: found.remedy ?? "" }));
   });
   return element;
 }
+
+/** `catching_up` is also the condition of a backlog whose trend is not known yet, so the page only states the lag. @param {Diagnosis} found */
+export const summaryOf = (found) => sentence(found.summary.replace(/^catching up: /, ""));
 
 /** @param {Diagnosis} found */
 const tone = (found) => (found.is_problem ? "warn" : found.condition === "keeping_up" ? "good" : "plain");
@@ -117,7 +120,7 @@ function list() {
       ...GROUP_COLUMNS,
       figure("Lag in records", (row) => (hasNoLag(row) ? null : row.diagnosis ? row.diagnosis.lag : extra.reply?.data[row.group]?.records)),
       figure("Lag in time", (row) => (hasNoLag(row) ? null : extra.reply?.data[row.group]?.seconds), (seconds) => span(seconds && Number(seconds) * 1_000)),
-      text("Diagnosis", (row) => row.diagnosis?.summary, ({ diagnosis: found }) => (found ? h("span", found.is_problem ? "problem" : "", localTimes(sentence(found.summary))) : NONE)),
+      text("Diagnosis", (row) => row.diagnosis && summaryOf(row.diagnosis), ({ diagnosis: found }) => (found ? h("span", found.is_problem ? "problem" : "", localTimes(summaryOf(found))) : NONE)),
     ]);
   return [heading("Groups"), queueProblems(), panel("", feed, render, { extra })];
 }
