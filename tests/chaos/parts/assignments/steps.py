@@ -76,11 +76,17 @@ def join_beside_busy_member(readers: Readers) -> None:
     settled = readers.writer.round
     readers.settle()
     owned = {member.name: member.partitions(settled) for group in readers.groups for member in group.members}
+
+    def member_ids(group: Group) -> set[str]:
+        return {member["member"] for member in describe(readers, group)["members"]}
+
+    known = {group.name: member_ids(group) for group in readers.groups}
     readers.make_busy()
     before = readers.writer.round
     readers.wait(1)
     readers.add_members()
-    readers.until(lambda group: len(describe(readers, group)["members"]) > MEMBER_COUNT, "the new member does not join")
+    # Not by their number: a busy KafkaJS member sends no heartbeats, so its session may have expired by now.
+    readers.until(lambda group: member_ids(group) - known[group.name], "the new member does not join")
     readers.wait(2 * WATCH_S)
     first = readers.writer.round + 1
     readers.until(lambda group: all(member.partitions(first) for member in group.members[1:-1]), "the busy member holds up the others")
