@@ -33,6 +33,8 @@ struct Churned {
 fn memory_levels_off() {
     let round_count = env::var("MEMORY_ROUNDS").map_or(10, |text| text.parse().expect("MEMORY_ROUNDS is a number"));
     let mut nodes = Churned::start();
+    // A broker remembers 50,000 entries about clients, and each of these adds two.
+    nodes.repeat(churn::connection, 26_000);
     nodes.round();
     let first = nodes.level("after one round");
 
