@@ -164,7 +164,7 @@ pub(crate) fn check_join(state: &State, request: &JoinRequest) -> Checked {
     check_count(request.protocols.len(), PROTOCOLS_MAX, "protocols")?;
     let names = [&request.protocol_type, &request.client_id, &request.client_host];
     let protocols = request.protocols.iter().map(|protocol| &protocol.name);
-    check_strings(names.into_iter().chain(&request.instance_id).chain(protocols))?;
+    check_strings(names.into_iter().chain(&request.instance_id).chain(protocols).chain(&request.hidden_topics))?;
     check_group(state, &request.group_id)
 }
 
