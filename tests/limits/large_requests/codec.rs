@@ -98,7 +98,9 @@ impl<'a> Encoder<'a> {
                 self.places.push(Place { path: path.to_owned(), is_array: false });
                 let mut bytes = match inflation {
                     Some(Inflation::Text(length)) => text(path, length).into_bytes(),
-                    _ if value.is_object() => self.document(path, value).to_string().into_bytes(),
+                    _ if value.is_object() || value[0].is_array() => {
+                        self.document(path, value).to_string().into_bytes()
+                    }
                     _ => bytes_of(value),
                 };
                 let is_string = matches!(kind, Kind::String);

@@ -235,6 +235,8 @@ fn questions(topic_id: &Value) -> Vec<Sample> {
             "order" => (5, json!({"start": {"steps": [step]}}), 42),
             "traffic" => (6, json!(""), 0),
             "usage" => (124, json!(""), 0),
+            "clients" => (100, json!({"topic": "t"}), 0),
+            "first-records" => (78, json!([["t", 0, 0]]), 0),
             "quorum" => (30, json!(""), 0),
             "health" => (31, json!(""), 0),
             "purge" => (81, json!({"step": "deleted_files", "topics": ["none"]}), 0),
