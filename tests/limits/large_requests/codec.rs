@@ -98,7 +98,7 @@ impl<'a> Encoder<'a> {
                 self.places.push(Place { path: path.to_owned(), is_array: false });
                 let mut bytes = match inflation {
                     Some(Inflation::Text(length)) => text(path, length).into_bytes(),
-                    _ if value.is_object() || value[0].is_array() => {
+                    _ if value.is_object() || value[0].is_array() || value[0].is_string() => {
                         self.document(path, value).to_string().into_bytes()
                     }
                     _ => bytes_of(value),

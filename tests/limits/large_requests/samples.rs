@@ -212,14 +212,14 @@ pub(super) fn samples(key: Api, server: &mut Server) -> Vec<Sample> {
             server.ok(StreamsGroupHeartbeat, streams_join(&name));
             new(json!({"group_ids": [name]}))
         }
-        Inspect => return questions(&id),
+        Inspect => return questions(&id).into_iter().chain(unlisted_questions(&server.deleted_id)).collect(),
     };
     vec![sample]
 }
 
 /// One for each question of the permission table, which a test compares with the broker's.
 fn questions(topic_id: &Value) -> Vec<Sample> {
-    let topic_id = TopicId(serde_json::from_value(topic_id.clone()).unwrap()).to_base64();
+    let topic_id = base64(topic_id);
     let (_, table) = include_str!("../../../docs/reference/permissions.md").split_once("## Requests").unwrap();
     let cells = table.lines().filter_map(|line| line.strip_prefix('|')?.split('|').next());
     let names = cells.flat_map(|cell| cell.split(',')).filter_map(|name| name.trim().strip_prefix("Inspect "));
@@ -266,6 +266,23 @@ fn questions(topic_id: &Value) -> Vec<Sample> {
         Sample::new(json!({"kind": kind, "subject": subject})).fails_with(error_code)
     };
     names.map(question).collect()
+}
+
+/// The questions with a JSON subject that have no row of their own in the permission table.
+fn unlisted_questions(deleted_id: &Value) -> [Sample; 6] {
+    let questions = [
+        (7, json!({"kind": 1, "subjects": [GROUP]})),
+        (39, json!({"move": {"moves": [{"topic": "t", "partition": 0, "to": "/"}]}})),
+        (84, json!({"topic_id": base64(deleted_id), "name": "deleted", "dry_run": true})),
+        (86, json!(["t"])),
+        (92, json!({"resource_type": 2, "names": ["t"]})),
+        (122, json!({"group": GROUP, "offsets": {"t": [[0, 0, "m"]]}})),
+    ];
+    questions.map(|(kind, subject)| Sample::new(json!({"kind": kind, "subject": subject})))
+}
+
+fn base64(topic_id: &Value) -> String {
+    TopicId(serde_json::from_value(topic_id.clone()).unwrap()).to_base64()
 }
 
 /// In the oldest versions that list everything.

@@ -21,6 +21,8 @@ pub(super) struct Server {
     name_count: usize,
     /// Of the topic `t`.
     pub topic_id: Value,
+    /// Of a topic that can be restored.
+    pub deleted_id: Value,
 }
 
 pub(super) enum Reply {
@@ -40,13 +42,22 @@ impl Server {
     pub(super) fn start(group_count: usize) -> Server {
         let node = Node::start(&SETTINGS);
         let log = File::open(node.data_dir().with_extension("log")).unwrap();
-        let mut server =
-            Server { stream: connect(&node), node, log, group_count, name_count: 0, topic_id: Value::Null };
+        let mut server = Server {
+            stream: connect(&node),
+            node,
+            log,
+            group_count,
+            name_count: 0,
+            topic_id: Value::Null,
+            deleted_id: Value::Null,
+        };
         let topic = |name, count| json!({"name": name, "num_partitions": count, "replication_factor": 1});
         let others = (0..group_count / 400).map(|number| topic(format!("topic.{number}"), 1));
         let topics: Value = std::iter::once(topic("t".to_owned(), 8)).chain(others).collect();
         let created = server.ok(CreateTopics, json!({"topics": topics, "timeout_ms": 60_000}));
         server.topic_id = created["topics"][0]["topic_id"].clone();
+        server.deleted_id = server.ok(CreateTopics, json!({"topics": [topic("deleted".to_owned(), 1)], "timeout_ms": 60_000}))["topics"][0]["topic_id"].clone();
+        server.ok(DeleteTopics, json!({"topics": [{"name": "deleted"}], "timeout_ms": 60_000}));
         let acls: Value = (0..=group_count / 20).map(|number| samples::acl(&format!("acl-{number}"))).collect();
         server.ok(CreateAcls, json!({"creations": acls}));
         (0..=group_count / 400).for_each(|_| drop(samples::producer(&mut server)));
