@@ -268,7 +268,7 @@ fn questions(topic_id: &Value) -> Vec<Sample> {
     names.map(question).collect()
 }
 
-/// The questions with a JSON subject that have no row of their own in the permission table.
+/// Questions of clients, with a JSON subject, that have no row of their own in the permission table.
 fn unlisted_questions(deleted_id: &Value) -> [Sample; 6] {
     let questions = [
         (7, json!({"kind": 1, "subjects": [GROUP]})),
