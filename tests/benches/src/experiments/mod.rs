@@ -136,6 +136,7 @@ impl Bench {
                 progress("starting the node");
                 let binary = binary.canonicalize().with_context(|| format!("no binary at {}", binary.display()))?;
                 let cluster = Thalweg::start(&binary, &dir.join("thalweg"))?;
+                Thalweg::make_deletions_final(&binary, &cluster)?;
                 targets.push(cluster.target());
                 Some(Node { binary, cluster })
             }

@@ -55,6 +55,7 @@ impl Pair {
             1 => Thalweg::start_with(&node.binary, &home, &SETTINGS)?,
             _ => Thalweg::start_three(&node.binary, &home, &SETTINGS)?,
         }];
+        Thalweg::make_deletions_final(&node.binary, &clusters[0])?;
         if let Ok(kafka) = bench.software.get("kafka") {
             progress("starting Kafka");
             clusters.push(Kafka::start_with(kafka, &folder.path().join("kafka"), node_count, &SETTINGS)?);

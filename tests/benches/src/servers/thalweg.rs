@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use super::certificate::Certificate;
 use super::cluster::Cluster;
@@ -49,6 +49,15 @@ impl Thalweg {
         let mut cluster = Cluster::new("Thalweg", vec![node], vec![client], true);
         cluster.await_ready()?;
         Ok(cluster)
+    }
+
+    /// By default, the files of each turn's topic would stay on the disk for a day.
+    pub(crate) fn make_deletions_final(binary: &Path, cluster: &Cluster) -> Result<()> {
+        let mut command = Command::new(binary);
+        command.args(["cluster", "config", "set", "delete.topic.grace.ms=0"]);
+        let output = command.args(["-b", &cluster.target().address.to_string()]).output()?;
+        ensure!(output.status.success(), "{command:?} failed: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(())
     }
 
     /// Three nodes, each a broker and a coordinator, on a folder without data.
