@@ -17,7 +17,8 @@ fn no_command_or_page_takes_longer_than_its_work() {
     let (mut faults, mut quick_count) = (Vec::new(), 0);
     for ((job, small), large) in jobs().iter().zip(small).zip(large) {
         if job.is_shown || large.seconds >= SHOWN_SECONDS {
-            let (name, requests) = (job.line.replace("HOME/", ""), large.requests.values().sum::<f64>());
+            let name = job.line.replace("HOME/", "").replace('|', "\\|");
+            let requests = large.requests.values().sum::<f64>();
             let figures = [small.seconds, large.seconds, large.node_cpu_seconds].map(|one| format!("{one:.2}"));
             println!("| `{name}` | {} | {requests} |", figures.join(" | "));
         } else {
